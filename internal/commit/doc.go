@@ -17,6 +17,11 @@
 // not yield between sending a request and learning its outcome. The parent of every commit is therefore
 // loaded during the hold in which it is sent.
 //
+// # Retries
+//
+// Conflicts, throttled requests, yields and invalidated work all spend one budget of attempts, which progress
+// restores: a finished round, a batch of deleted files, or work that was requeued.
+//
 // # Outcomes
 //
 // A response is a success, a definite rejection, or inconclusive. A conflict is inconclusive, because it

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -36,8 +35,8 @@ func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) err
 //
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict or ErrAmbiguous.
 func (s *Session) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
-	r := &Round{Number: s.nextRound(), session: s, started: time.Now(), stepCtx: ctx}
-	r.Result.Round = r.Number
+	r := s.newRound()
+	r.stepCtx = ctx
 	ctx, r.cancelWork = context.WithCancelCause(ctx)
 	defer r.end()
 

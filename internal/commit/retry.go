@@ -1,49 +1,67 @@
 package commit
 
 import (
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"compactor/internal/catalog"
+	"compactor/internal/outcome"
 )
 
 const (
-	immediateRetries    = 2 // retries after a conflict that are sent without a backoff
-	conflictBackoffStep = 10 * time.Millisecond
-	maxConflictBackoff  = time.Second
+	immediateRetries = 2 // retries that need no backoff
+	backoffStep      = 10 * time.Millisecond
 
-	// Bounds of the exponential backoff after a throttled commit, before jitter.
+	// Bounds of the further delay after a throttled request.
 	minThrottleBackoff = 250 * time.Millisecond
 	maxThrottleBackoff = 8 * time.Second
 )
 
-// retry limits and paces the commit requests of one round. Its delays are random, so that competing
-// writers do not retry in lockstep.
-type retry struct {
-	cfg Config
+// retryBudget limits and paces a step's attempts without progress, whether they end in a conflict, a throttled
+// request, a yield or invalidated work.
+type retryBudget struct {
+	maxAttempts int
+	timeout     time.Duration
 
-	deadline        time.Time // zero until the first request
-	conflicts       int
-	throttleBackoff time.Duration
+	attempts     int
+	firstFailure time.Time // zero until an attempt has failed for another reason than a yield
 }
 
-// start starts the retry timeout. Only the first call has an effect.
-func (r *retry) start() {
-	if r.deadline.IsZero() {
-		r.deadline = time.Now().Add(r.cfg.RetryTimeout)
+// reset records progress.
+func (b *retryBudget) reset() { *b = retryBudget{maxAttempts: b.maxAttempts, timeout: b.timeout} }
+
+// spend counts an attempt that ended with cause, and returns the delay before the next attempt if that is allowed.
+// Delays are random, so that competing writers do not retry in lockstep.
+func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
+	b.attempts++
+	if b.attempts > immediateRetries {
+		delay = 1 + rand.N(time.Duration(b.attempts)*backoffStep)
 	}
-}
 
-// afterConflict counts a conflict, and returns the delay before the next attempt if one is allowed.
-func (r *retry) afterConflict() (delay time.Duration, allowed bool) {
-	r.conflicts++
-	if r.conflicts > immediateRetries {
-		delay = 1 + rand.N(min(maxConflictBackoff, time.Duration(r.conflicts)*conflictBackoffStep))
+	// The timeout does not apply to a yield, because the claim's own timeout limits the wait that follows.
+	if errors.Is(cause, ErrYielded) {
+		return delay, b.attempts < b.maxAttempts
 	}
-	return delay, r.conflicts < r.cfg.MaxAttempts && time.Now().Before(r.deadline)
+	if b.firstFailure.IsZero() {
+		b.firstFailure = time.Now()
+	}
+	elapsed := time.Since(b.firstFailure)
+
+	// Waiting for as long as the failures have lasted doubles the delay each time.
+	if response, ok := errors.AsType[*catalog.CommitError](cause); ok && response.Throttled() {
+		delay += max(min(elapsed, maxThrottleBackoff), minThrottleBackoff, response.RetryAfter)
+	}
+	return delay, b.attempts < b.maxAttempts && elapsed+delay < b.timeout
 }
 
-// afterThrottling is like afterConflict for a catalog that asks for a retry after the given time.
-func (r *retry) afterThrottling(retryAfter time.Duration, attempts int) (delay time.Duration, allowed bool) {
-	r.throttleBackoff = min(max(2*r.throttleBackoff, minThrottleBackoff), maxThrottleBackoff)
-	delay = max(r.throttleBackoff+rand.N(r.throttleBackoff/2), retryAfter)
-	return delay, delay < time.Until(r.deadline) && attempts < r.cfg.MaxAttempts
+// exhausted returns the error that ends a step whose last attempt ended with cause.
+func (b *retryBudget) exhausted(cause error) error {
+	class := outcome.ErrPartial
+	if errors.Is(cause, outcome.ErrConflict) {
+		class = outcome.ErrConflict
+	}
+	return outcome.Mark(class, fmt.Errorf("%s; gave up after attempt %d; run again at a quieter time, "+
+		"or raise claim.commit_retry_timeout or claim.max_hold", cause.Error(), b.attempts))
 }

@@ -32,7 +32,6 @@ type Round struct {
 	Result result.Round
 
 	session *Session
-	retry   retry
 	started time.Time
 
 	writtenAt    time.Time        // wall clock time before the first file was written
@@ -44,6 +43,11 @@ type Round struct {
 	hold       *hold                   // nil while the claim is not held
 	holds      int                     // how often the claim was acquired
 	commitHold time.Duration           // least duration of the last hold that was only for the commit; zero before
+}
+
+func (s *Session) newRound() *Round {
+	n := s.nextRound()
+	return &Round{Number: n, Result: result.Round{Round: n}, Files: tableio.New(), session: s, started: time.Now()}
 }
 
 // Elapsed returns the duration of the round so far, without the time that it waited for the claim.
@@ -99,7 +103,7 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 		return effect(ctx, deadline)
 	})
 	if err == nil {
-		r.session.idleYields = 0
+		r.session.retries.reset()
 	}
 	return err
 }
@@ -121,34 +125,23 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	return nil
 }
 
-// run prepares and commits work, and releases the claim even after a panic. If a writer that does not
-// use the claim invalidates the work, run prepares it again, within the retry limits.
+// run prepares and commits work, and releases the claim even after a panic.
 func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	r.stepCtx = ctx
 	r.backoffs = make(chan struct{}, 1)
 	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
 	defer r.end()
 
-	for {
-		t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
-		err := r.classify(ctx, t.run(ctx, scope, prepare))
-		err = cmp.Or(r.CheckNotExpired(ctx, err), err)
-
-		// Work that was invalidated while the claim was free is left to the next round instead.
-		again := false
-		if errors.Is(err, ErrInvalidated) && !errors.Is(err, ErrRequeued) && scope == ClaimWork && t.conflicted {
-			err = fmt.Errorf("%w: %w", err, outcome.ErrConflict)
-			again = r.awaitRetry(ctx)
-		}
-		if !again {
-			r.release()
-		}
-		t.cleanUp(ctx)
-		if !again {
-			return err
-		}
-		r.session.Log.Warn().Err(err).Msg("commit conflict, planning the round again")
+	t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
+	err := r.classify(ctx, t.run(ctx, scope, prepare))
+	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
+	if errors.Is(err, ErrInvalidated) && t.conflicted {
+		err = outcome.Mark(outcome.ErrConflict, err)
 	}
+
+	r.release()
+	t.cleanUp(ctx)
+	return err
 }
 
 func (r *Round) end() {
@@ -187,19 +180,14 @@ const (
 	// maxCommitHold is the limit up to which that time doubles whenever it was too short. Each writer that
 	// commits in between causes the request to be staged again, so a slow store needs a longer hold.
 	maxCommitHold = 32 * time.Second
-	// maxYields limits how often one round acquires the claim again.
-	maxYields = 100
 )
 
 // acquire acquires the claim. finishing is true if the round has already done its work.
 func (r *Round) acquire(finishing bool) error {
 	s := r.session
-	if finishing && (r.commitHold == 0 || r.hold != nil && r.hold.hasYielded()) {
-		r.commitHold = min(max(2*r.commitHold, MinCommitHold), maxCommitHold)
-	}
 	r.release()
-	if r.holds > maxYields {
-		return &StarvedError{Cause: ErrYielded, Times: maxYields, Advice: yieldAdvice}
+	if finishing || s.retries.attempts > 0 {
+		r.commitHold = max(r.commitHold, MinCommitHold)
 	}
 
 	claim, err := s.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: s.tbl.Identifier(), UUID: s.identity.UUID(), Finishing: finishing || s.isOvertime})
@@ -211,10 +199,8 @@ func (r *Round) acquire(finishing bool) error {
 	r.holds++
 
 	r.hold = newHold(r.stepCtx, claim, s.Log, r.cancelWork)
-	if limit := s.cfg.MaxHold; limit > 0 {
-		if finishing || s.idleYields > 0 {
-			limit = max(limit, MinCommitHold, r.commitHold)
-		}
+	if s.cfg.MaxHold > 0 {
+		limit := max(s.cfg.MaxHold, r.commitHold)
 		select {
 		case <-r.backoffs: // It was before this hold.
 		default:
@@ -242,19 +228,15 @@ func (r *Round) noteBackoff() {
 	}
 }
 
-// sleep waits for d or until ctx ends. It first releases the claim, unless that is kept throughout.
-func (r *Round) sleep(ctx context.Context, d time.Duration) {
-	if r.session.cfg.MaxHold > 0 {
-		r.release()
-	}
-	_ = backoff.Wait(ctx, d) // The callers check ctx.
-}
-
-// awaitRetry counts a conflict, backs off if necessary, and reports whether another attempt is allowed.
-func (r *Round) awaitRetry(ctx context.Context) bool {
-	delay, allowed := r.retry.afterConflict()
+// awaitRetry counts an attempt that ended with cause, and reports whether another is allowed. If so, it backs
+// off until that is due or ctx ends. It releases the claim for that time, unless the claim is kept throughout.
+func (r *Round) awaitRetry(ctx context.Context, cause error) bool {
+	delay, allowed := r.session.retries.spend(cause)
 	if allowed && delay > 0 {
-		r.sleep(ctx, delay)
+		if r.session.cfg.MaxHold > 0 {
+			r.release()
+		}
+		_ = backoff.Wait(ctx, delay) // The next request reports that ctx has ended.
 	}
-	return allowed && ctx.Err() == nil
+	return allowed
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -19,7 +20,6 @@ import (
 	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
-	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -101,27 +101,41 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 	}
 }
 
-// Every other round is discarded, so only the limit on the total ends the step early.
-func TestUnclaimed_EndsWithoutRoundLimit(t *testing.T) {
-	testenv.SkipIfShort(t)
-	f := steptest.New(t, steptest.Options{})
-	f.CreateWithFiles(21)
+// Different kinds of failure spend one budget, and a commit restores it.
+func TestRetryBudget_CountsAttemptsWithoutProgress(t *testing.T) {
+	for maxAttempts, want := range map[int]outcome.Status{1: outcome.Partial, 2: outcome.Conflict, 3: outcome.Failed, 4: outcome.Done} {
+		synctest.Test(t, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithFiles(2)
+			f.Commit.MaxHold = time.Nanosecond
+			f.Commit.MaxAttempts = maxAttempts
 
-	var before []string
-	f.Commit.BeforeRound = func() error {
-		before = f.AllFiles()
-		return nil
+			// Each of the two groups loses its output, meets a conflict, and is throttled.
+			rounds := 0
+			var before []string
+			f.Commit.BeforeRound = func() error {
+				rounds++
+				before = f.AllFiles()
+				return nil
+			}
+			f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+				if rounds%2 == 1 {
+					deleteNewDataFiles(f, before)
+				}
+			}}
+			f.Catalog.BeforeCommit = func() {
+				switch f.Catalog.Commits % 3 {
+				case 1:
+					tabletest.Append(t, f.Load(), tabletest.SequentialRows(100, 1))
+				case 2:
+					f.Catalog.NextCommitErr = tooManyRequests(0)
+				}
+			}
+
+			rep, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
+			require.Equal(t, want, rep.Status, "%d attempts: %v", maxAttempts, err)
+		})
 	}
-	f.Commit.MaxHold = time.Nanosecond
-	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
-		require.Less(t, f.Claim.Acquired(), 2*20, "at most 20 rounds are discarded")
-		if f.Claim.Acquired()%2 == 0 {
-			deleteNewDataFiles(f, before)
-		}
-	}}
-
-	_, err := f.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{ClaimScope: "commit", RewriteAll: true}))
-	require.ErrorIs(t, err, outcome.ErrPartial)
 }
 
 // With RewriteAll, a new plan would select the files that the step has already written.

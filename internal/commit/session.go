@@ -53,8 +53,8 @@ type Config struct {
 	// Session.IsOvertime.
 	BeforeRound func() error
 
-	MaxAttempts    int           // commit requests per round; 0 means 100
-	RetryTimeout   time.Duration // for a round's requests, from the first; 0 means DefaultRetryTimeout
+	MaxAttempts    int           // without progress; 0 means 100
+	RetryTimeout   time.Duration // for those attempts, from the first failure; 0 means DefaultRetryTimeout
 	ResolveTimeout time.Duration // for determining an outcome; 0 means DefaultResolveTimeout
 
 	Ownership ownership.Options // its catalog and log are those above
@@ -72,8 +72,8 @@ type Session struct {
 	identity catalog.Identity
 	started  time.Time
 
-	discards       discards
-	idleYields     int   // rounds that yielded since Round.Guard last completed
+	retries        retryBudget
+	countedRounds  int   // toward Config.MaxRounds
 	isOvertime     bool  // see IsOvertime
 	skipStatistics bool  // see StopInheritingStatistics
 	conclusion     error // see ConcludeWithError
@@ -81,8 +81,6 @@ type Session struct {
 
 // Begin starts the named step on the branch that tbl presents. The caller must call End.
 func Begin(cfg Config, step string, tbl *table.Table) *Session {
-	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, defaultMaxAttempts)
-	cfg.RetryTimeout = cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout)
 	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
 	cfg.Ownership.Catalog, cfg.Ownership.Log = cfg.Catalog, cfg.Log
 
@@ -90,12 +88,13 @@ func Begin(cfg Config, step string, tbl *table.Table) *Session {
 		Result: result.Step{Step: step, Branch: branchview.Label(tbl), SnapshotBefore: history.Head(tbl), SnapshotAfter: history.Head(tbl)},
 		Log:    cfg.Log.With().Str("table", tablename.Of(tbl)).Logger(),
 		cfg:    cfg, tbl: tbl, identity: catalog.IdentityOf(tbl), started: time.Now(),
+		retries: retryBudget{maxAttempts: cmp.Or(cfg.MaxAttempts, defaultMaxAttempts), timeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout)},
 	}
 	s.Ownership = ownership.NewChecker(cfg.Ownership, s.Reload)
 	return s
 }
 
-// Config returns the configuration, with its defaults.
+// Config returns the configuration.
 func (s *Session) Config() Config { return s.cfg }
 
 // Name returns the table's name as on the command line.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
@@ -19,11 +18,8 @@ import (
 func (t *transaction) awaitThrottling(ctx context.Context, req Request, response *catalog.CommitError) error {
 	r, s := t.round, t.session
 	for {
-		delay, allowed := r.retry.afterThrottling(response.RetryAfter, r.Result.Attempts)
-		if allowed {
-			s.Log.Warn().Err(response).Stringer("delay", delay.Round(time.Millisecond)).Msg("commit was throttled, backing off")
-			r.sleep(ctx, delay)
-		}
+		s.Log.Warn().Err(response).Msg("commit was throttled")
+		allowed := r.awaitRetry(ctx, response)
 
 		switch err := t.settle(ctx); {
 		case t.applied != nil:

@@ -12,7 +12,6 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
 )
 
 // transaction commits one result of Work.Prepare, with as many requests as that takes.
@@ -43,8 +42,6 @@ type transaction struct {
 
 func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
 	r := t.round
-	r.Files = tableio.New()
-	r.Table = nil
 	if scope == ClaimWork {
 		if err := t.loadUnderClaim(ctx); err != nil {
 			return err
@@ -54,7 +51,6 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 	}
 
 	r.writtenAt = time.Now().Round(0)
-	r.earlierFiles = nil
 	t.preparedIn = r.holds
 	if t.work, err = prepare(ctx, r); err != nil || t.work == nil {
 		return err
@@ -65,7 +61,12 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 		switch err := t.attempt(ctx); {
 		case errors.Is(err, ErrNothingToCommit):
 			return nil
-		case err != nil && !errors.Is(err, ErrYielded):
+		case errors.Is(err, ErrYielded):
+			r.commitHold = min(2*r.commitHold, maxCommitHold)
+			if !r.awaitRetry(ctx, err) {
+				return t.session.retries.exhausted(err)
+			}
+		case err != nil:
 			return err
 		}
 	}
@@ -86,7 +87,6 @@ func (t *transaction) attempt(ctx context.Context) error {
 	}
 
 	r := t.round
-	r.retry.start()
 	req, v, err := t.send(ctx)
 	if errors.Is(err, ErrYielded) {
 		return err
@@ -128,7 +128,7 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		if err := r.Files.Flush(); err != nil {
 			return err
 		}
-		if err := r.acquire(t.work != nil || r.holds > 0); err != nil {
+		if err := r.acquire(t.work != nil); err != nil {
 			return err
 		}
 	}
@@ -224,13 +224,13 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 	if err := t.advance(ctx, current); err != nil || t.applied != nil {
 		return err
 	}
-	if !t.round.awaitRetry(ctx) {
+	if !t.round.awaitRetry(ctx, conflict) || ctx.Err() != nil {
 		t.round.Result.Parent = parent // No request was sent on current.
 		return conflict
 	}
 
 	// After a backoff, the version that resolved the conflict is likely stale.
-	if t.validOn = nil; t.round.retry.conflicts > immediateRetries {
+	if t.validOn = nil; t.session.retries.attempts > immediateRetries {
 		t.base = nil
 	}
 	return nil

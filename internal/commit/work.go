@@ -65,7 +65,7 @@ var (
 	// ErrInvalidated means that other writers have changed what prepared work depends on.
 	ErrInvalidated = errors.New("the work must be prepared again")
 	// ErrRequeued accompanies ErrInvalidated if the work has adapted to the other writers, and itself bounds how often
-	// it is invalidated. The next round follows, and the discarded round counts toward no limit.
+	// it is invalidated. That counts as progress.
 	ErrRequeued = errors.New("the work was requeued")
 	// ErrNothingToCommit means that prepared work would change nothing.
 	ErrNothingToCommit = errors.New("nothing to commit")

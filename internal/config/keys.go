@@ -195,7 +195,7 @@ func claimKeys() []*key {
 			zeroDoc: "hold for the whole step"},
 		{name: "claim.max_rounds", doc: "Maximum number of rounds per step, not counting rewrites that other writers invalidate. Remaining work is reported.",
 			def: "0", low: "1", high: "100000", zeroDoc: "no limit"},
-		{name: "claim.commit_retry_timeout", doc: "How long to retry a conflicting or throttled commit.", def: "1m", low: "1ms", high: "1d"},
+		{name: "claim.commit_retry_timeout", doc: "How long to retry conflicting, throttled or invalidated work without progress.", def: "1m", low: "1ms", high: "1d"},
 	}
 }
 

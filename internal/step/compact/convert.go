@@ -87,7 +87,7 @@ func (w *conversionRounds) run(ctx context.Context) error {
 	w.base = nil
 	w.plan = nil
 	w.inputs = nil
-	return withAdvice(err, "run compact again to convert the remaining equality deletes")
+	return err
 }
 
 // Pending selects the data files of the next round.

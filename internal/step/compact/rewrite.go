@@ -34,20 +34,10 @@ type rewriteRounds struct {
 
 func (w *rewriteRounds) run(ctx context.Context) error {
 	c := w.compaction
-	if !c.opts.ClaimOnlyCommits {
-		return c.session.Run(ctx, commit.ClaimWork, w)
+	if c.opts.ClaimOnlyCommits {
+		return c.session.Run(ctx, commit.ClaimCommit, w)
 	}
-
-	err := c.session.Run(ctx, commit.ClaimCommit, w)
-	return withAdvice(err, "set compact.claim_scope to work to hold the claim during the rewrite")
-}
-
-// withAdvice replaces the advice of a commit.StarvedError about invalidated work.
-func withAdvice(err error, advice string) error {
-	if starved, ok := errors.AsType[*commit.StarvedError](err); ok && errors.Is(starved.Cause, commit.ErrInvalidated) {
-		return &commit.StarvedError{Cause: starved.Cause, Times: starved.Times, Advice: advice}
-	}
-	return err
+	return c.session.Run(ctx, commit.ClaimWork, w)
 }
 
 // Pending also requeues groups and reads a large table's new manifests, including those of the previous round, so
