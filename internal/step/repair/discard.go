@@ -25,7 +25,6 @@ func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, na
 	}
 
 	// Under the claim, no writer that uses it is between storing its metadata file and updating the catalog.
-	isDiscarded := false
 	discard := func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 		if r.Table.MetadataLocation() != tbl.MetadataLocation() {
 			return nil, fmt.Errorf("%s has a new commit, so nothing was discarded; maintenance can continue without this command: %w", s.Name(), outcome.ErrSkipped)
@@ -40,11 +39,10 @@ func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, na
 			if failures := trash.New(files, r.Table, nil).Move(ctx, paths, trash.DefaultGracePeriod); len(failures) > 0 {
 				return &store.DeleteError{Failed: failures}
 			}
-			isDiscarded = true
 			return nil
 		})
 	}
-	for !o.DryRun && !isDiscarded { // A round may yield first.
+	if !o.DryRun {
 		if err := s.RunOnce(ctx, commit.ClaimWork, discard); err != nil {
 			return s.End(ctx, err)
 		}
