@@ -26,6 +26,6 @@
 //
 // A response is a success, a definite rejection, or inconclusive. A conflict is inconclusive, because it
 // may be the response to a duplicate of a request that succeeded. After an inconclusive response, the
-// round keeps the claim and reloads the table to determine the outcome. While the catalog could still
-// apply a request, none of the round's files is deleted. A crash leaves only orphan files.
+// round keeps the claim and reloads the table to determine the outcome. A round deletes its files only if
+// the catalog has answered every request, and a later version confirms each conflict. A crash leaves only orphan files.
 package commit

@@ -17,22 +17,24 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Bounds of the exponential backoff between reloads in resolve.
+// Bounds of the exponential backoff between reloads.
 const (
-	minResolveBackoff = 100 * time.Millisecond
-	maxResolveBackoff = 4 * time.Second
+	minReloadBackoff = 100 * time.Millisecond
+	maxReloadBackoff = 4 * time.Second
 )
 
 // resolveRejection determines whether a rejected request was really a conflict. Some catalogs return
 // 400 Bad Request for an outdated sequence number or format version. A duplicate of an accepted request
 // gets the same response, so the outcome is unknown if the table cannot be loaded.
-func (s *Session) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
+func (t *transaction) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
+	s := t.session
 	response, ok := errors.AsType[*catalog.CommitError](rejection)
-	if ok && response.Status == http.StatusBadRequest || errors.Is(rejection, catalog.ErrInvalidUpdates) {
+	if ok && (response.Status == http.StatusBadRequest || errors.Is(rejection, catalog.ErrInvalidUpdates)) {
 		current, err := s.load(ctx)
 		if err != nil || current.MetadataLocation() != req.base.MetadataLocation() {
 			return s.resolve(ctx, req, rejection, true)
 		}
+		t.keepsFiles = t.keepsFiles || response.Sent // The unchanged version may be stale.
 	}
 	return verdict{notApplied: true}, rejection
 }
@@ -58,7 +60,7 @@ func (s *Session) resolve(ctx context.Context, req Request, cause error, conflic
 	}
 	s.Log.Warn().Err(cause).Msg(msg)
 
-	for delay := minResolveBackoff; ; delay = min(2*delay, maxResolveBackoff) {
+	for delay := minReloadBackoff; ; delay = min(2*delay, maxReloadBackoff) {
 		var applied bool
 		var id int64
 		current, err := s.load(ctx)
@@ -88,7 +90,7 @@ func (s *Session) resolve(ctx context.Context, req Request, cause error, conflic
 			}
 
 		case history.HeadString(current) != parent:
-			// The request asserts the old head, so it can never apply.
+			// A later version lacks the change, and the request asserts the old head, so it can never apply.
 			return verdict{notApplied: true, current: current}, fmt.Errorf("commit %s on snapshot %s: %s moved to %s: %w",
 				name, parent, branch, history.Describe(current.CurrentSnapshot()), conflictErr)
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
@@ -64,6 +65,79 @@ func TestResolve_ExpiredSnapshot(t *testing.T) {
 	require.ElementsMatch(t, append(rows, injectedRows(1)...), tabletest.Rows(t, f.Load()))
 }
 
+// A writer appends, and a compaction commits on top. The catalog then serves a version without either commit.
+func TestResolve_StaleLoad(t *testing.T) {
+	for name, response := range inconclusiveResponses() {
+		for _, version := range []string{"1", "2"} {
+			for staleLoads, want := range map[int]outcome.Status{2: outcome.Done, 1000: outcome.Ambiguous} {
+				synctest.Test(t, func(t *testing.T) {
+					f := steptest.New(t, steptest.Options{})
+					older := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps("format-version", version)), 5, 1)
+					rows := tabletest.Rows(t, tabletest.Append(t, older, tabletest.SequentialRows(100, 1)))
+					f.Catalog.ReplaceCommitErr = func(error) error { return response }
+					f.Catalog.AfterLoad = func(current *table.Table) *table.Table {
+						if f.Catalog.Commits == 0 || staleLoads == 0 {
+							return current
+						}
+						staleLoads--
+						return older
+					}
+
+					rep, err := f.Apply(maintenance.CompactOptions{})
+					require.Equal(t, rows, tabletest.Rows(t, f.Load()), name)
+					require.Equal(t, want, rep.Status, "%s: %v", name, err)
+					require.Equal(t, 1, f.Catalog.Commits, name)
+				})
+			}
+		}
+	}
+}
+
+// The catalog keeps serving the version that the applied request was staged on.
+func TestResolve_StaleLoadOfBase(t *testing.T) {
+	for name, response := range inconclusiveResponses() {
+		synctest.Test(t, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			rows := tabletest.Rows(t, f.CreateWithFiles(6))
+			base := f.Load()
+			f.Catalog.ReplaceCommitErr = func(error) error { return response }
+			f.Catalog.AfterLoad = func(*table.Table) *table.Table { return base }
+
+			_, err := f.Apply(maintenance.CompactOptions{})
+			require.Error(t, err, name)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()), name)
+		})
+	}
+}
+
+func TestResolve_KeepsFilesOfUnansweredRequest(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(6)
+	injectAppends(f, 1)
+	f.Commit.MaxAttempts = 1
+	f.Catalog.NextCommitErr = inconclusiveResponses()["bad gateway"]
+
+	rep, err := f.Apply(maintenance.CompactOptions{})
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.NotEmpty(t, rep.KeptFiles)
+	require.Len(t, f.Files(), len(f.ReachableFiles())+len(rep.KeptFiles))
+}
+
+// inconclusiveResponses returns the responses that a request can receive although it was applied.
+func inconclusiveResponses() map[string]*catalog.CommitError {
+	responses := map[string]*catalog.CommitError{
+		"bad gateway": {Outcome: catalog.Unknown, Status: http.StatusBadGateway},
+		"conflict":    {Outcome: catalog.Conflict, Status: http.StatusConflict},
+		"bad request": {Outcome: catalog.Rejected, Status: http.StatusBadRequest},
+		"throttled":   {Outcome: catalog.Unknown, Status: http.StatusTooManyRequests},
+	}
+	for name, response := range responses {
+		response.Sent = true
+		response.Err = errors.New(name)
+	}
+	return responses
+}
+
 // renameAndRecreate renames the fixture's table and creates another table under its name.
 func renameAndRecreate(f *steptest.Fixture, renamed table.Identifier) {
 	direct := f.OpenCatalog(nil)
@@ -74,18 +148,12 @@ func renameAndRecreate(f *steptest.Fixture, renamed table.Identifier) {
 
 // A renamed table keeps the files of a commit whose response was lost.
 func TestResolve_TableReplacedAfterCommit(t *testing.T) {
-	for name, response := range map[string]*catalog.CommitError{
-		"bad gateway": {Outcome: catalog.Unknown, Status: http.StatusBadGateway},
-		"conflict":    {Outcome: catalog.Conflict, Status: http.StatusConflict},
-		"bad request": {Outcome: catalog.Rejected, Status: http.StatusBadRequest},
-		"throttled":   {Outcome: catalog.Unknown, Status: http.StatusTooManyRequests},
-	} {
+	for name, response := range inconclusiveResponses() {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			rows := tabletest.Rows(t, f.CreateWithFiles(6))
 			renamed := table.Identifier{"ns", "renamed"}
 			f.Catalog.AfterCommit = func() { renameAndRecreate(f, renamed) }
-			response.Sent, response.Err = true, errors.New(name)
 			f.Catalog.ReplaceCommitErr = func(error) error { return response }
 
 			rep, err := f.Apply(maintenance.CompactOptions{})

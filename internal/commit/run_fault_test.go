@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/step/distributed"
@@ -35,6 +36,8 @@ const (
 	runStopped    fault = "the run is stopped"
 	totalOutage   fault = "the response is lost and all later calls fail"
 	catalogOutage fault = "the response is lost and later catalog calls fail"
+	staleLoad     fault = "the next load returns an older version"
+	lostThenStale fault = "the response is lost and the next load returns an older version"
 )
 
 // faultInjector counts a step's calls and injects a fault at one of them.
@@ -47,6 +50,9 @@ type faultInjector struct {
 	mu      sync.Mutex
 	calls   int
 	armed   bool
+
+	older   string // metadata file that a stale load returns
+	isStale bool   // the next load is stale
 }
 
 func newFaultInjector(t *testing.T, kind fault) *faultInjector {
@@ -62,12 +68,15 @@ func newFaultInjector(t *testing.T, kind fault) *faultInjector {
 func (inj *faultInjector) sweep() iter.Seq2[int, context.Context] {
 	return func(yield func(int, context.Context) bool) {
 		restore := inj.Checkpoint()
+		log := history.MetadataLog(inj.Load().Metadata())
+		inj.older = log[len(log)-1]
 		first, stride := testenv.Stride(inj.T, 17)
 		for n := first + 1; ; n += stride {
 			ctx, stop := context.WithCancelCause(inj.T.Context())
 			inj.mu.Lock()
 			inj.faultAt = n
 			inj.calls = 0
+			inj.isStale = false
 			inj.stop = stop
 			inj.mu.Unlock()
 
@@ -104,10 +113,12 @@ func (inj *faultInjector) intercept(toStore bool) (before, after error) {
 		return nil, nil
 	}
 
+	inj.isStale = inj.kind == staleLoad || inj.kind == lostThenStale
 	switch inj.kind {
+	case staleLoad:
 	case callFails:
 		return storetest.ErrInjected, nil
-	case responseLost, totalOutage, catalogOutage:
+	case responseLost, totalOutage, catalogOutage, lostThenStale:
 		return nil, storetest.ErrInjected
 	case claimLost:
 		inj.Claim.Revoke()
@@ -115,6 +126,15 @@ func (inj *faultInjector) intercept(toStore bool) (before, after error) {
 		inj.stop(errors.New("terminated"))
 	}
 	return nil, nil
+}
+
+// takeStaleLoad reports whether this load is the stale one.
+func (inj *faultInjector) takeStaleLoad() bool {
+	inj.mu.Lock()
+	defer inj.mu.Unlock()
+	isStale := inj.armed && inj.isStale
+	inj.isStale = false
+	return isStale
 }
 
 func (inj *faultInjector) storeCall(storetest.Call) storetest.Fault {
@@ -131,6 +151,9 @@ type faultyCatalog struct {
 func (c faultyCatalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	if before, after := c.injector.intercept(false); before != nil || after != nil {
 		return nil, errors.Join(before, after)
+	}
+	if c.injector.takeStaleLoad() {
+		return c.injector.Catalog.LoadVersion(ctx, ident, c.injector.older)
 	}
 	return c.Catalog.LoadTable(ctx, ident)
 }
@@ -224,7 +247,7 @@ func compactStep(o maintenance.Step) func(context.Context, *steptest.Fixture, *t
 func TestSteps_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
 	for name, step := range faultTestSteps {
-		for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+		for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage, staleLoad, lostThenStale} {
 			t.Run(name+": "+string(kind), func(t *testing.T) {
 				t.Parallel()
 				inj := newFaultInjector(t, kind)
@@ -282,7 +305,7 @@ func (inj *faultInjector) requireConsistent(n int, rows []string) {
 // TestSteps_FaultAtEveryCall covers only repairs of a table that is readable and has all of its files.
 func TestRepair_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
-	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage} {
+	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, catalogOutage, staleLoad, lostThenStale} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			inj := newFaultInjector(t, kind)
@@ -319,7 +342,7 @@ func TestRepair_FaultAtEveryCall(t *testing.T) {
 // still in place or can be restored.
 func TestTrash_FaultAtEveryCall(t *testing.T) {
 	testenv.Integration(t)
-	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage} {
+	for _, kind := range []fault{callFails, responseLost, claimLost, runStopped, totalOutage, staleLoad} {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			inj := newFaultInjector(t, kind)

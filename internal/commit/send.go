@@ -63,7 +63,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 
 	// The claim stays until the outcome is known, so that the next holder sees a settled table.
 	err = t.round.hold.pin(func() (err error) {
-		v, err = t.session.exchange(ctx, req, deadline)
+		v, err = t.exchange(ctx, req, deadline)
 		return err
 	})
 	return req, v, err
@@ -149,25 +149,28 @@ func (t *transaction) verifyClaim(ctx context.Context) (time.Time, error) {
 }
 
 // exchange sends req and determines its outcome. It is the only caller of Catalog.CommitTable.
-func (s *Session) exchange(ctx context.Context, req Request, deadline time.Time) (verdict, error) {
+func (t *transaction) exchange(ctx context.Context, req Request, deadline time.Time) (verdict, error) {
 	// The request must finish by the claim's deadline. It ignores cancellation, because abandoning the
 	// response would leave the outcome unknown.
 	sendCtx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 
-	meta, _, err := s.cfg.Catalog.CommitTable(sendCtx, req.base.Identifier(), req.staged.Requirements, req.staged.Updates)
+	s := t.session
+	meta, location, err := s.cfg.Catalog.CommitTable(sendCtx, req.base.Identifier(), req.staged.Requirements, req.staged.Updates)
 	switch catalog.Classify(err) {
 	case catalog.Committed:
+		s.newest = newVersion(meta, location)
 		v := verdict{metadata: meta}
 		if head := branchview.Metadata(meta, branchview.Name(req.base)).CurrentSnapshot(); head != nil {
 			v.snapshotID = head.SnapshotID
 		}
 		return v, nil
 	case catalog.Rejected:
-		return s.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", s.Name(), err))
+		return t.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", s.Name(), err))
 	case catalog.Conflict:
 		return s.resolve(ctx, req, err, true)
 	default:
+		t.keepsFiles = true
 		if response, ok := errors.AsType[*catalog.CommitError](err); ok && response.Throttled() {
 			return verdict{throttled: response}, response
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/backoff"
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
@@ -55,7 +56,7 @@ type Config struct {
 
 	MaxAttempts    int           // without progress; 0 means 100
 	RetryTimeout   time.Duration // for those attempts, from the first failure; 0 means DefaultRetryTimeout
-	ResolveTimeout time.Duration // for determining an outcome; 0 means DefaultResolveTimeout
+	ResolveTimeout time.Duration // for determining an outcome, and for a stale catalog; 0 means DefaultResolveTimeout
 
 	Ownership ownership.Options // its catalog and log are those above
 }
@@ -69,6 +70,7 @@ type Session struct {
 
 	cfg      Config
 	tbl      *table.Table // the latest version that was loaded
+	newest   version      // that was loaded or committed
 	identity catalog.Identity
 	started  time.Time
 
@@ -88,6 +90,7 @@ func Begin(cfg Config, step string, tbl *table.Table) *Session {
 		Result: result.Step{Step: step, Branch: branchview.Label(tbl), SnapshotBefore: history.Head(tbl), SnapshotAfter: history.Head(tbl)},
 		Log:    cfg.Log.With().Str("table", tablename.Of(tbl)).Logger(),
 		cfg:    cfg, tbl: tbl, identity: catalog.IdentityOf(tbl), started: time.Now(),
+		newest:  newVersion(tbl.Metadata(), tbl.MetadataLocation()),
 		retries: retryBudget{maxAttempts: cmp.Or(cfg.MaxAttempts, defaultMaxAttempts), timeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout)},
 	}
 	s.Ownership = ownership.NewChecker(cfg.Ownership, s.Reload)
@@ -160,14 +163,27 @@ func (s *Session) ReloadMain(ctx context.Context) (*table.Table, error) {
 }
 
 // load is the only way in which a step reloads its table. The view's branch may be gone.
+//
+// A catalog may serve reads from a replica that lags. load never returns a version that is older than one that the
+// step has loaded or committed, so a difference between two loads is always a later commit.
 func (s *Session) load(ctx context.Context) (*table.Table, error) {
-	tbl, err := s.cfg.Catalog.LoadTable(ctx, s.tbl.Identifier())
-	if err != nil {
-		return nil, fmt.Errorf("reload %s: %w", s.Name(), err)
+	deadline := time.Now().Add(s.cfg.ResolveTimeout)
+	for delay := minReloadBackoff; ; delay = min(2*delay, maxReloadBackoff) {
+		tbl, err := s.cfg.Catalog.LoadTable(ctx, s.tbl.Identifier())
+		if err != nil {
+			return nil, fmt.Errorf("reload %s: %w", s.Name(), err)
+		}
+		if err := s.identity.Verify(tbl); err != nil {
+			return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", s.Name(), err, outcome.ErrSkipped)
+		}
+
+		if loaded := newVersion(tbl.Metadata(), tbl.MetadataLocation()); !loaded.precedes(s.newest) {
+			s.newest = loaded
+			s.tbl = branchview.Table(tbl, s.Result.Branch)
+			return s.tbl, nil
+		}
+		if time.Now().After(deadline) || backoff.Wait(ctx, delay) != nil {
+			return nil, fmt.Errorf("reload %s: %w", s.Name(), errStaleLoad)
+		}
 	}
-	if err := s.identity.Verify(tbl); err != nil {
-		return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", s.Name(), err, outcome.ErrSkipped)
-	}
-	s.tbl = branchview.Table(tbl, s.Result.Branch)
-	return s.tbl, nil
 }

@@ -37,7 +37,10 @@ type transaction struct {
 
 	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
 	inDoubt *Request
-	applied *verdict // nil until the work is known to be committed
+	// keepsFiles is true once a request may have applied despite its response. Reloads then decide
+	// whether another request follows, but never that a file can be deleted.
+	keepsFiles bool
+	applied    *verdict // nil until the work is known to be committed
 }
 
 func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
@@ -273,6 +276,7 @@ func (t *transaction) cleanUp(ctx context.Context) {
 		}
 	}
 
+	isCertain = isCertain && !t.keepsFiles
 	if isCertain && len(unused) > 0 {
 		err := gc.DeleteUncommitted(ctx, s.tbl, unused)
 		if isCertain = err == nil; !isCertain {

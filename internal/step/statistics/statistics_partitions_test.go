@@ -116,9 +116,7 @@ func TestPartitionStatistics_RejectedByCatalog(t *testing.T) {
 	require.Contains(t, rep.Reason, "the catalog does not accept partition statistics")
 	require.NotEmpty(t, f.DistinctCounts(rep.SnapshotAfter))
 	require.Empty(t, partitionRows(f))
-	for _, p := range f.Files() {
-		require.NotContains(t, p, "partition-stats")
-	}
+	require.Contains(t, fmt.Sprint(rep.KeptFiles), "partition-stats")
 
 	f.Catalog.NextCommitErr = rejection
 	rep, err = f.Apply(maintenance.StatisticsOptions{})
