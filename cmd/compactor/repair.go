@@ -24,6 +24,7 @@ func repairCommand(env cmdline.Env) *cli.Command {
 			&cli.StringFlag{Name: "branch", Usage: "repair branch `NAME`", DefaultText: "main"},
 			&cli.BoolFlag{Name: "read-data", Usage: "read all files, and also correct row counts and bounds"},
 			&cli.BoolFlag{Name: "expire-broken", Usage: "also expire broken history; permits undoing compactions"},
+			&cli.BoolFlag{Name: "accept-lost-deletes", Usage: "stop reporting lost deletes; correct their rows first"},
 			&cli.StringSliceFlag{Name: "discard-commit", Usage: "trash metadata `FILE` of a failed commit; may be repeated"},
 			&cli.StringFlag{Name: "rollback-to", Category: drops, Usage: "move the branch to `SNAPSHOT`; later commits are lost"},
 			&cli.StringFlag{Name: "repoint-to", Category: drops, Usage: "point the catalog at metadata file `LOCATION`"},
@@ -50,6 +51,7 @@ func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Job, error)
 		DropMissingDeleteFiles: c.Bool("drop-missing-delete-files"),
 		DropMissingManifests:   c.Bool("drop-missing-manifests"),
 		DropDuplicateFiles:     c.Bool("drop-duplicate-files"),
+		AcceptLostDeletes:      c.Bool("accept-lost-deletes"),
 		IgnoreVersions:         c.Bool("ignore-versions"),
 		MaxMissingRatio:        ratio,
 		ExpireBroken:           c.Bool("expire-broken"),
@@ -65,7 +67,7 @@ func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Job, error)
 
 // checkRepairFlags rejects the flags that a rollback, a repointing or discarding commits would ignore.
 func checkRepairFlags(c *cli.Context) error {
-	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "max-missing-ratio"}
+	drops := []string{"drop-missing-files", "drop-missing-delete-files", "drop-missing-manifests", "drop-duplicate-files", "max-missing-ratio", "accept-lost-deletes"}
 	for flag, others := range map[string][]string{
 		"rollback-to":    drops,
 		"repoint-to":     append(drops, "rollback-to", "branch", "expire-broken"),

@@ -74,8 +74,6 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 		return r.moveBack(f)
 	case f.Kind == MisplacedDelete && f.Severity == Warning:
 		return "if deleted rows have returned, delete them again; otherwise no action is needed"
-	case f.Kind == LostDelete:
-		return "delete the rows again; after an update, delete their old versions; this warning ends when the snapshot or its parent expires"
 	case f.Kind == WrongTotals && f.Severity == Warning:
 		return "if rows are missing, roll back before snapshots expire; otherwise no action is needed"
 	case f.FileType == MetadataFile:
@@ -104,6 +102,8 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	repair := r.repairCommand(branch)
 	switch {
+	case f.Kind == LostDelete:
+		return "list the rows with DuckDB (" + f.rowQuery + "); " + r.acceptLostDeletes(branch)
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
 	case f.Kind == WrongIndex && f.reencodeFlags != "":
@@ -144,6 +144,10 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	default:
 		return repair
 	}
+}
+
+func (r *Report) acceptLostDeletes(branch Ref) string {
+	return "delete their unwanted versions from the table, and then run " + r.repairCommand(branch) + " --accept-lost-deletes"
 }
 
 // removeLostFile returns the advice for a manifest, data or delete file that cannot be restored. It ends with a command.

@@ -3,152 +3,346 @@ package check
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
 	"math"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/zeebo/xxh3"
 
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/parallel"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
 )
 
-// lostDeletes finds position deletes whose data file was already gone when a writer committed them. The writer
-// has missed a conflict, and the rows may survive in another file.
-//
-// Any compaction can leave deletes without a data file. The evidence is therefore that neither the snapshot
-// that added the deletes nor its parent has the data file. If either has expired, there is no finding.
-type lostDeletes struct {
-	src    *source
-	writes map[int64]*table.Snapshot // by sequence number; only those with a retained parent, and no rewrites
-	isLost map[danglingDelete]bool   // verdicts so far, which hold in every snapshot
+// LostRows are the rows of one data file that a delete file has failed to delete.
+type LostRows struct {
+	SnapshotID int64 // that added the delete file
+	DataFile   string
+	Positions  []int64
+
+	deletes *positionDeletes
+	// wereUpdated means that an earlier delete was lost instead, and this snapshot updated the rows that survived.
+	wereUpdated bool
 }
 
-// danglingDelete stands for the deletes of one commit in a data file that is not live.
-type danglingDelete struct {
-	target   uint64 // as in reference
-	sequence int64
+// LostDeleteOptions limits the work of FindLostDeletes. The zero value examines all deletes.
+type LostDeleteOptions struct {
+	After   int64                  // examine only the commits with a higher sequence number
+	Selects func(path string) bool // if not nil, examine only these delete files
+	IsLive  func(path string) bool // if not nil, reports data files that are known to be live, which saves reading manifests
+}
+
+// FindLostDeletes finds the position deletes of tbl's current snapshot whose data file was already gone when a writer
+// committed them. That writer has missed a conflict, and the rows may survive in another file.
+//
+// Any compaction can leave deletes without a data file. The evidence is therefore that neither the snapshot that
+// added the deletes nor its parent has the data file. Missing and corrupt files prove nothing, and are no error.
+// docs/adr/0036-late-deletes-are-rebased.md has the design.
+func FindLostDeletes(ctx context.Context, tbl *table.Table, o LostDeleteOptions) ([]LostRows, error) {
+	s := lostDeleteSearch{tbl: tbl, opts: o}
+	if s.selectSnapshots(); len(s.writes) == 0 {
+		return nil, nil
+	}
+
+	err := s.readEntries(ctx)
+	if err == nil {
+		err = s.findUpdatedSurvivors(ctx)
+	}
+	if err == nil {
+		err = s.findRemovedTargets(ctx)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, manifest.ErrCorrupt) {
+		return nil, fmt.Errorf("look for lost deletes in %s: %w", tablename.Of(tbl), err)
+	}
+	return s.lost, nil
+}
+
+// RejectLostDeletes is like FindLostDeletes, but returns its findings as an error that wraps ErrBroken.
+func RejectLostDeletes(ctx context.Context, tbl *table.Table, o LostDeleteOptions) error {
+	lost, err := FindLostDeletes(ctx, tbl, o)
+	return cmp.Or(err, LostDeleteError(tbl, lost))
+}
+
+// LostDeleteError returns an error that wraps ErrBroken and tells the operator what to do, or nil if lost is empty.
+func LostDeleteError(tbl *table.Table, lost []LostRows) error {
+	if len(lost) == 0 {
+		return nil
+	}
+	rep := Report{Table: tablename.Of(tbl)}
+	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("lost delete: snapshot %d %s; compactor check %s lists all such rows; %s",
+		lost[0].SnapshotID, lost[0].describe(), textfmt.ShellQuote(rep.Table), rep.acceptLostDeletes(Ref{Name: branchview.Name(tbl)})))
+}
+
+func (l LostRows) describe() string {
+	rows := fmt.Sprintf("%s %s of %s", textfmt.Noun(len(l.Positions), "row"), textfmt.JoinTruncated(textfmt.Numbers(l.Positions)), l.DataFile)
+	if l.wereUpdated {
+		return "updates " + rows + ", which an earlier commit had meant to delete, so the new versions may be unwanted"
+	}
+	return "deletes " + rows + ", which had already left the table, so the rows may still exist"
+}
+
+// query returns a DuckDB query for the rows.
+func (l LostRows) query() string {
+	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
+	positions := fmt.Sprintf("SELECT pos FROM read_parquet(%s) WHERE file_path = %s", quote(l.deletes.File), quote(l.DataFile))
+	if isShort := len(l.Positions) <= 20; isShort || l.wereUpdated || table.IsDeletionVector(l.deletes.file) {
+		positions = strings.Join(textfmt.Numbers(l.Positions), ", ")
+	}
+	return fmt.Sprintf("SELECT * FROM read_parquet(%s, file_row_number = true) WHERE file_row_number IN (%s)", quote(l.DataFile), positions)
+}
+
+// checkLostDeletes returns the findings for a snapshot that is the head of a branch. Only a branch can be corrected.
+func checkLostDeletes(ctx context.Context, t *tableInfo, list manifestList) (findings []Finding) {
+	for name, ref := range t.tbl.Metadata().Refs() {
+		if ref.SnapshotRefType != table.BranchRef || ref.SnapshotID != list.snapshot.SnapshotID {
+			continue
+		}
+		lost, err := FindLostDeletes(ctx, branchview.Table(t.tbl, name), LostDeleteOptions{})
+		if err != nil {
+			return []Finding{list.subject.unchecked(err)}
+		}
+		for _, l := range lost {
+			f := t.entrySubject(l.deletes.liveEntry).problem(LostDelete, "it %s", l.describe()).asRepairable()
+			f.Rows = new(int64(len(l.Positions)))
+			f.rowQuery = l.query()
+			findings = append(findings, f)
+		}
+		break
+	}
+	return findings
+}
+
+// lostDeleteSearch is the state of FindLostDeletes.
+type lostDeleteSearch struct {
+	tbl    *table.Table
+	opts   LostDeleteOptions
+	reader manifest.Reader
+
+	writes  map[int64]*table.Snapshot // that may have missed a conflict, by sequence number
+	rebases map[int64]*table.Snapshot // in which compactor has rebased late deletes, by sequence number
+	deletes []*positionDeletes        // that these snapshots added, newest first
+	lost    []LostRows
+}
+
+// positionDeletes is a position delete file or a deletion vector.
+type positionDeletes struct {
+	liveEntry
+
+	targets []string // its data files
+}
+
+// selectSnapshots fills in writes and rebases. It reads nothing, so most tables cost no request.
+func (s *lostDeleteSearch) selectSnapshots() {
+	s.writes = map[int64]*table.Snapshot{}
+	s.rebases = map[int64]*table.Snapshot{}
+	resolved := map[int64]bool{}
+	ancestry := slices.Collect(history.Ancestry(s.tbl.Metadata(), s.tbl.CurrentSnapshot()))
+	for _, snap := range ancestry[:max(0, len(ancestry)-1)] { // The oldest has no parent to compare with.
+		switch ids := history.ResolvedDeletes(snap); {
+		case len(ids) > 0:
+			maps.Copy(resolved, history.IDSet(ids))
+			s.rebases[snap.SequenceNumber] = snap
+		case snap.SequenceNumber > s.opts.After && !resolved[snap.SnapshotID] && mayLoseDeletes(snap):
+			s.writes[snap.SequenceNumber] = snap
+		}
+	}
+}
+
+// mayLoseDeletes reports whether a snapshot can add deletes, and its engine is not known to validate them.
+func mayLoseDeletes(s *table.Snapshot) bool {
+	engine, _, _ := strings.Cut(describeEngine(s), " ")
+	return history.MayDeleteRows(s) && !slices.Contains([]string{"spark", "flink", "trino", "compactor"}, engine)
+}
+
+// readEntries fills in deletes.
+func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
+	reader, manifests, err := manifest.OpenSnapshot(ctx, s.tbl, s.tbl.CurrentSnapshot())
+	if err != nil {
+		return err
+	}
+	s.reader = reader.PathsOnly()
+	reader.Bounds = true
+
+	oldest := slices.Min(slices.Collect(maps.Keys(s.writes)))
+	manifests = slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
+		return !manifest.HasDeletes(m) || m.SequenceNum() < oldest && s.rebases[m.SequenceNum()] == nil
+	})
+	found := make([][]*positionDeletes, len(manifests))
+	counts := make([]int, len(manifests))
+	err = reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
+		d := &positionDeletes{liveEntry: newLiveEntry(manifests[i], e, counts[i])}
+		counts[i]++
+
+		added := cmp.Or(s.writes[d.Sequence], s.rebases[d.Sequence])
+		isOriginal := added != nil && added.SnapshotID == d.snapshotID // A merged delete file keeps its sequence number.
+		if isOriginal && d.file.ContentType() == iceberg.EntryContentPosDeletes && (s.opts.Selects == nil || s.opts.Selects(d.File)) {
+			d.targets = []string{cmp.Or(TargetOf(d.file), hintedTarget(d.file))}
+			d.file = manifest.WithoutStatistics(d.file, d.file.Partition())
+			found[i] = append(found[i], d)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	s.deletes = slices.Concat(found...)
+	slices.SortFunc(s.deletes, func(a, b *positionDeletes) int { return compareAge(b.liveEntry, a.liveEntry) })
+
+	// Only its contents name the data files of a delete file that has several.
+	const readers = 4
+	return parallel.ForEach(ctx, readers, s.deletes, func(ctx context.Context, _ int, d *positionDeletes) error {
+		if d.targets[0] != "" {
+			return nil
+		}
+		targets := map[string]bool{}
+		err := s.read(ctx, d, func(path string, _ int64) { targets[path] = true })
+		d.targets = slices.Sorted(maps.Keys(targets))
+		return err
+	})
 }
 
 // hintedTarget returns the data file of DuckDB's position deletes, or "". DuckDB records it in the bounds of the
 // metadata column _file, which other readers ignore.
 func hintedTarget(df iceberg.DataFile) string {
 	const fileFieldID = math.MaxInt32 - 1
-	if df.ContentType() != iceberg.EntryContentPosDeletes {
-		return ""
-	}
 	if lower := string(df.LowerBoundValues()[fileFieldID]); lower == string(df.UpperBoundValues()[fileFieldID]) {
 		return lower
 	}
 	return ""
 }
 
-func newLostDeletes(src *source) *lostDeletes {
-	l := &lostDeletes{src: src, writes: map[int64]*table.Snapshot{}, isLost: map[danglingDelete]bool{}}
-	for id, s := range src.info.snapshots {
-		if s.ParentSnapshotID != nil && src.info.snapshots[*s.ParentSnapshotID] != nil && !src.info.isRewrite(id) {
-			l.writes[s.SequenceNumber] = s
+// read visits the rows that d deletes. It returns only the errors of requests that could succeed later.
+func (s *lostDeleteSearch) read(ctx context.Context, d *positionDeletes, visit func(path string, pos int64)) error {
+	storage := &tableio.Watched{IO: s.reader.Storage}
+	if table.IsDeletionVector(d.file) {
+		rows := deletefile.NewBitmap(math.MaxInt32)
+		_ = deletefile.AddVectorBlobs(storage, []iceberg.DataFile{d.file}, rows)
+		for _, pos := range rows.Positions() {
+			visit(d.targets[0], pos)
 		}
+	} else {
+		_ = deletefile.ReadPositions(ctx, storage, d.File, visit)
 	}
-	return l
-}
 
-// find returns the warnings for the manifests of a snapshot.
-func (l *lostDeletes) find(ctx context.Context, manifests []*manifestResult) (findings []Finding) {
-	l.judge(ctx, l.unjudged(manifests))
-
-	lost := map[*manifestResult][]int{} // positions of entries
-	for _, m := range manifests {
-		for _, r := range slices.Concat(m.references, m.hints) {
-			if l.isLost[danglingDelete{r.target, int64(r.sequence)}] {
-				lost[m] = append(lost[m], r.position)
-			}
-		}
-	}
-	if len(lost) == 0 {
+	if errors.Is(storage.Err, fs.ErrNotExist) || errors.Is(storage.Err, store.ErrArchived) {
 		return nil
 	}
-
-	hasLost := func(m *manifestResult) bool { return lost[m] != nil }
-	failures := l.src.revisit(ctx, manifests, hasLost, func(m *manifestResult, e liveEntry) {
-		write := l.writes[e.Sequence]
-		isOriginal := write != nil && write.SnapshotID == e.snapshotID // A rewritten delete file keeps its sequence number.
-		if isOriginal && slices.Contains(lost[m], e.Position) {
-			f := l.src.info.entrySubject(e).problem(LostDelete, "%s had already left the table when it was committed, so the deleted rows may still exist",
-				cmp.Or(TargetOf(e.file), hintedTarget(e.file), "one of its data files"))
-			findings = append(findings, f.asWarning())
-		}
-	})
-	return append(findings, failures...)
+	return cmp.Or(context.Cause(ctx), storage.Err)
 }
 
-// unjudged returns the sequence numbers of the dangling deletes that need a verdict, by target.
-func (l *lostDeletes) unjudged(manifests []*manifestResult) map[uint64][]int64 {
-	dangling := map[uint64][]int64{}
-	for _, m := range manifests {
-		if m.tally == nil {
-			return nil // The live files are unknown.
+// report adds the selected rows of d to lost.
+func (s *lostDeleteSearch) report(ctx context.Context, d *positionDeletes, wereUpdated bool, selects func(path string, pos int64) bool) error {
+	rows := deletefile.Positions{}
+	err := s.read(ctx, d, func(path string, pos int64) {
+		if selects(path, pos) {
+			rows[path] = append(rows[path], pos)
 		}
-		for _, r := range slices.Concat(m.references, m.hints) {
-			sequence := int64(r.sequence)
-			if _, isJudged := l.isLost[danglingDelete{r.target, sequence}]; !isJudged && l.writes[sequence] != nil {
-				dangling[r.target] = append(dangling[r.target], sequence)
+	})
+	for _, path := range slices.Sorted(maps.Keys(rows)) {
+		s.lost = append(s.lost, LostRows{SnapshotID: d.snapshotID, DataFile: path, Positions: rows[path], deletes: d, wereUpdated: wereUpdated})
+	}
+	return err
+}
+
+// findRemovedTargets reads the history from newest to oldest. A data file that a snapshot has was not gone for earlier
+// deletes either, so one snapshot usually explains all the deletes that a compaction has left.
+func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context) error {
+	unseen := map[string]bool{}
+	for _, d := range s.deletes {
+		for _, path := range d.targets {
+			if s.writes[d.Sequence] != nil && (s.opts.IsLive == nil || !s.opts.IsLive(path)) {
+				unseen[dataIdentity(path)] = true
 			}
 		}
 	}
-	for _, m := range manifests {
-		for _, live := range m.identities {
-			delete(dangling, live)
-		}
-	}
-	return dangling
-}
-
-// judge reads the history from newest to oldest. A data file that a snapshot has was not gone for earlier deletes
-// either, so one snapshot usually explains all that a compaction has left.
-func (l *lostDeletes) judge(ctx context.Context, dangling map[uint64][]int64) {
-	targets := map[int64][]uint64{}
-	for target, sequences := range dangling {
-		for _, sequence := range sequences {
-			targets[sequence] = append(targets[sequence], target)
-		}
-	}
-	isUnseen := func(target uint64) bool { return dangling[target] != nil }
+	isUnseen := func(path string) bool { return unseen[dataIdentity(path)] }
 
 	visited := map[string]bool{}
-	isComplete := true
-	for _, sequence := range slices.Backward(slices.Sorted(maps.Keys(targets))) {
-		write := l.writes[sequence]
-		for _, s := range []*table.Snapshot{write, l.src.info.snapshots[*write.ParentSnapshotID]} {
-			if isComplete && slices.ContainsFunc(targets[sequence], isUnseen) {
-				isComplete = l.removeLive(ctx, s, dangling, visited)
+	for _, d := range s.deletes {
+		write := s.writes[d.Sequence]
+		if write == nil {
+			continue
+		}
+		for _, id := range []int64{*history.Head(s.tbl), write.SnapshotID, *write.ParentSnapshotID} {
+			if !slices.ContainsFunc(d.targets, isUnseen) {
+				break
+			}
+			if err := s.removeLive(ctx, s.tbl.SnapshotByID(id), unseen, visited); err != nil {
+				return err
 			}
 		}
-		for _, target := range targets[sequence] {
-			l.isLost[danglingDelete{target, sequence}] = isComplete && isUnseen(target)
+		if slices.ContainsFunc(d.targets, isUnseen) {
+			if err := s.report(ctx, d, false, func(path string, _ int64) bool { return isUnseen(path) }); err != nil {
+				return err
+			}
 		}
 	}
-	if !isComplete {
-		l.src.coverage.skip("deletes without a data file, because an older snapshot could not be read")
-	}
+	return nil
 }
 
-// removeLive removes the data files of s from dangling, and reports whether it could read s. It skips visited manifests.
-func (l *lostDeletes) removeLive(ctx context.Context, s *table.Snapshot, dangling map[uint64][]int64, visited map[string]bool) bool {
-	list := l.src.readList(s, false)
-	var fresh []*manifestResult
-	unread := 0 // A truncated manifest may be readable.
-	for _, m := range list.manifests {
+// removeLive removes the data files of a snapshot from unseen. It skips visited manifests.
+func (s *lostDeleteSearch) removeLive(ctx context.Context, snap *table.Snapshot, unseen, visited map[string]bool) error {
+	manifests, err := s.reader.List(*snap)
+	var fresh []iceberg.ManifestFile
+	for _, m := range manifests {
 		if !visited[m.FilePath()] && !manifest.HasDeletes(m) {
 			visited[m.FilePath()] = true
-			fresh = append(fresh, &manifestResult{ManifestFile: m})
-			unread += int(m.AddedDataFiles()) + int(m.ExistingDataFiles())
+			fresh = append(fresh, m)
 		}
 	}
-	failures := l.src.revisit(ctx, fresh, func(*manifestResult) bool { return true }, func(_ *manifestResult, e liveEntry) {
-		delete(dangling, xxh3.HashString(IdentityOf(e.file)))
-		unread--
-	})
-	return len(list.findings)+len(failures) == 0 && unread <= 0
+
+	var mu sync.Mutex
+	return cmp.Or(err, s.reader.All(ctx, fresh, func(_ int, e iceberg.ManifestEntry) {
+		mu.Lock()
+		defer mu.Unlock()
+		delete(unseen, dataIdentity(e.DataFile().FilePath()))
+	}))
+}
+
+// findUpdatedSurvivors finds the updates that read rows between a late delete and compactor's rebase of it. Such an
+// update deletes the same positions as the rebase, and inserts a new version of every row that it deletes.
+func (s *lostDeleteSearch) findUpdatedSurvivors(ctx context.Context) error {
+	rebased := map[string]*deletefile.Bitmap{}
+	deletedRows := map[int64]int64{} // by sequence number
+	for _, d := range s.deletes {
+		deletedRows[d.Sequence] += d.file.Count()
+		if s.rebases[d.Sequence] == nil || table.IsDeletionVector(d.file) { // A vector repeats earlier deletes.
+			continue
+		}
+		err := s.read(ctx, d, func(path string, pos int64) {
+			if rebased[path] == nil {
+				rebased[path] = deletefile.NewBitmap(math.MaxInt32)
+			}
+			rebased[path].Add(pos)
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	isRebased := func(path string, pos int64) bool {
+		return rebased[path] != nil && pos >= 0 && rebased[path].Contains(pos)
+	}
+	for _, d := range s.deletes {
+		write := s.writes[d.Sequence]
+		isUpdate := write != nil && !table.IsDeletionVector(d.file) && history.Count(write, "added-records") >= deletedRows[d.Sequence]
+		if isUpdate && slices.ContainsFunc(d.targets, func(path string) bool { return rebased[path] != nil }) {
+			if err := s.report(ctx, d, true, isRebased); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

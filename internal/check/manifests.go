@@ -27,7 +27,6 @@ type manifestResult struct {
 	rowIDs     []idRange       // that live data files inherit
 	detached   map[int64]bool  // the detached snapshots that added live entries
 	suspects   map[uint64]bool // hashes of the paths of files that must be read
-	hints      []reference     // see hintedTarget
 
 	mu         sync.Mutex
 	findings   []Finding
@@ -119,8 +118,6 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 			findings = append(findings, src.info.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
 		} else if target := TargetOf(df); target != "" {
 			m.references = append(m.references, newReference(src.info, live, target))
-		} else if target := hintedTarget(df); target != "" {
-			m.hints = append(m.hints, newReference(src.info, live, target))
 		} else if hasSuspectOffsets(df) {
 			m.suspects[file.path] = true
 		}

@@ -122,6 +122,7 @@ type Finding struct {
 
 	movedFrom, movedTo, movedMetadata string // the recorded and actual locations, and File in the former
 	reencodeFlags                     string // see the function of that name
+	rowQuery                          string // lists the rows of a lost delete
 	hasWrongBounds                    bool   // the entry of a file with a wrong index also has wrong bounds
 
 	maybeOverwritten bool // the file may be at fault instead of its entry

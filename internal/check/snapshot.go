@@ -35,7 +35,6 @@ type walk struct {
 	src     *source
 	opts    Options
 	auditor *manifest.Auditor
-	lost    *lostDeletes
 
 	previous        map[string]*manifestResult // by path
 	brokenManifests map[string]bool
@@ -46,7 +45,7 @@ type walk struct {
 
 func newWalk(src *source, o Options) *walk {
 	return &walk{
-		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()), lost: newLostDeletes(src),
+		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()),
 		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, behindGap: map[int64]bool{},
 	}
 }
@@ -116,7 +115,12 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 		}
 	}
 	if !w.opts.OnlyFiles && !w.opts.metadataOnly && statusOf(findings) == Intact { // Corruption can hide data files.
-		findings = append(findings, w.lost.find(ctx, distinct)...)
+		for _, f := range checkLostDeletes(ctx, w.src.info, list) {
+			findings = append(findings, f)
+			for _, e := range f.Entries {
+				w.brokenManifests[e.Manifest] = true
+			}
+		}
 	}
 	if err := w.src.coverage.stopReason(); err != nil {
 		findings = append(findings, list.subject.unchecked(err))

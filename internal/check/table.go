@@ -50,21 +50,24 @@ func (t *tableInfo) describeSnapshot(id int64) *Snapshot {
 	if s == nil {
 		return &Snapshot{ID: id}
 	}
+	return &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC()), Engine: describeEngine(s)}
+}
 
-	out := &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC())}
+// describeEngine returns the name of the engine that wrote a snapshot, with its version if that is known, or "".
+func describeEngine(s *table.Snapshot) string {
 	switch {
 	case summaryValue(s, "engine-name") != "":
-		out.Engine = strings.TrimSpace(summaryValue(s, "engine-name") + " " + summaryValue(s, "engine-version"))
+		return strings.TrimSpace(summaryValue(s, "engine-name") + " " + summaryValue(s, "engine-version"))
 	case summaryValue(s, "flink.job-id") != "":
-		out.Engine = "flink"
+		return "flink"
 	case summaryValue(s, "spark.app.id") != "":
-		out.Engine = "spark"
+		return "spark"
 	case summaryValue(s, "trino_query_id") != "":
-		out.Engine = "trino"
+		return "trino"
 	case summaryValue(s, "kafka.connect.commit-id") != "":
-		out.Engine = "kafka-connect"
+		return "kafka-connect"
 	}
-	return out
+	return ""
 }
 
 // isRewrite reports whether a snapshot has the operation replace, and its parent is retained.

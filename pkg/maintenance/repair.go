@@ -23,6 +23,7 @@ type RepairOptions struct {
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
+	AcceptLostDeletes      bool // stop reporting the lost deletes, whose rows the caller has corrected
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
 	// removing files. The default is a tenth, or half if at most 10 files are missing.
@@ -34,7 +35,7 @@ type RepairOptions struct {
 	// If the second commit would be rejected, the first is not made. If it fails, the next Repair makes it regardless of this field.
 	ExpireBroken bool
 
-	// Each of the remaining fields replaces the fixes above, and cannot be combined with the others or with a Drop field.
+	// Each of the remaining fields replaces the fixes above, and cannot be combined with the others or with a Drop or Accept field.
 
 	// RollbackTo moves the branch to this ancestor. Later commits are lost.
 	RollbackTo *int64
@@ -59,6 +60,7 @@ func (o RepairOptions) build() (runner.Step, error) {
 			DropMissingDeleteFiles: o.DropMissingDeleteFiles,
 			DropMissingManifests:   o.DropMissingManifests,
 			DropDuplicateFiles:     o.DropDuplicateFiles,
+			AcceptLostDeletes:      o.AcceptLostDeletes,
 			IgnoreVersions:         o.IgnoreVersions,
 			MaxMissingRatio:        o.MaxMissingRatio,
 			ExpireBroken:           o.ExpireBroken,
@@ -67,8 +69,8 @@ func (o RepairOptions) build() (runner.Step, error) {
 		RepointTo:      o.RepointTo,
 		DiscardCommits: o.DiscardCommits,
 	})
-	drops := o.DropMissingFiles || o.DropMissingDeleteFiles || o.DropMissingManifests || o.DropDuplicateFiles
-	return step, atMostOne("RepairOptions: RollbackTo, RepointTo, DiscardCommits and the Drop fields",
+	drops := o.DropMissingFiles || o.DropMissingDeleteFiles || o.DropMissingManifests || o.DropDuplicateFiles || o.AcceptLostDeletes
+	return step, atMostOne("RepairOptions: RollbackTo, RepointTo, DiscardCommits and the Drop or Accept fields",
 		o.RollbackTo != nil, o.RepointTo != "", len(o.DiscardCommits) > 0, drops)
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/textfmt"
 )
 
 // Keys that compactor adds to the summaries of its snapshots.
@@ -22,7 +24,29 @@ const (
 	// KeyStaleStatistics names an inherited Puffin file that was computed for different rows or a
 	// different schema. Query planners can still use the file, but it does not count as current.
 	KeyStaleStatistics = "compactor.stale-statistics"
+	// keyResolvedDeletes lists the ancestors whose lost deletes compactor has rebased or an operator has accepted.
+	keyResolvedDeletes = "compactor.resolved-deletes"
 )
+
+// SetResolvedDeletes records in a summary that the lost deletes of the snapshots with the given IDs need no more attention.
+func SetResolvedDeletes(summary map[string]string, ids []int64) {
+	if len(ids) > 0 {
+		summary[keyResolvedDeletes] = strings.Join(textfmt.Numbers(ids), ",")
+	}
+}
+
+// ResolvedDeletes returns the IDs that SetResolvedDeletes has recorded.
+func ResolvedDeletes(s *table.Snapshot) (ids []int64) {
+	if s.Summary == nil {
+		return nil
+	}
+	for field := range strings.SplitSeq(s.Summary.Properties[keyResolvedDeletes], ",") {
+		if id, err := strconv.ParseInt(field, 10, 64); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
 
 // PreservesRows reports whether a snapshot has the same rows as its parent.
 func PreservesRows(s *table.Summary) bool {
@@ -121,6 +145,9 @@ func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
 	}
 	return ""
 }
+
+// MayDeleteRows reports whether a snapshot's operation allows it to delete rows.
+func MayDeleteRows(s *table.Snapshot) bool { return !hasOperation(s, table.OpAppend, table.OpReplace) }
 
 // MayReplaceRows reports whether a snapshot may remove rows of its parent, with their files or by position. It excludes
 // the upserts of streaming writers, which add equality deletes to every commit.

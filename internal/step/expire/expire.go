@@ -17,6 +17,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
@@ -54,6 +55,8 @@ type expiration struct {
 	rep     *result.Expire
 	cleanup *gc.Cleanup
 	usage   manifestUsage
+
+	checkedSequence int64 // no commit up to it has a lost delete
 }
 
 // Run expires the snapshots of a table. tbl may have been loaded without the claim: the committed plan is
@@ -161,6 +164,9 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 	if err == nil && commits {
 		err = s.CheckCommittable(ctx, tbl)
 	}
+	if err == nil && !isEstimate {
+		err = e.keepLostDeletes(ctx, tbl, plan)
+	}
 	if err == nil && findsDeadFiles {
 		err = gc.ConfirmOutputsExist(ctx, tbl, slices.Concat(e.cleanup.Unfinished(), plan.snapshots))
 	}
@@ -192,16 +198,37 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 	}
 
 	// Keep the history while a remaining branch has invalid metadata, because a rollback may be its only fix.
-	for name, ref := range tbl.Metadata().Refs() {
-		isRemainingBranch := ref.SnapshotRefType == table.BranchRef && !slices.Contains(plan.refs, name)
-		if !isRemainingBranch || len(plan.snapshots) == 0 {
-			continue
-		}
-		if err := s.CheckMetadata(ctx, branchview.Table(tbl, name), "", nil); err != nil {
+	for _, branch := range affectedBranches(tbl, plan) {
+		if err := s.CheckMetadata(ctx, branch, "", nil); err != nil {
 			return plan, files, err
 		}
 	}
 	return plan, files, nil
+}
+
+// affectedBranches returns views of the branches that outlive plan, if it expires any snapshots.
+func affectedBranches(tbl *table.Table, plan expirationPlan) (views []*table.Table) {
+	for name, ref := range tbl.Metadata().Refs() {
+		if len(plan.snapshots) > 0 && ref.SnapshotRefType == table.BranchRef && !slices.Contains(plan.refs, name) {
+			views = append(views, branchview.Table(tbl, name))
+		}
+	}
+	return views
+}
+
+// keepLostDeletes returns ErrBroken if a branch has a lost delete, because only the history reveals it and its rows.
+// After the first call, it searches only if the parent of a newer commit may expire.
+func (e *expiration) keepLostDeletes(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
+	if !slices.ContainsFunc(plan.snapshots, func(s table.Snapshot) bool { return s.SequenceNumber >= e.checkedSequence }) {
+		return nil
+	}
+	for _, branch := range affectedBranches(tbl, plan) {
+		if err := check.RejectLostDeletes(ctx, branch, check.LostDeleteOptions{After: e.checkedSequence}); err != nil {
+			return err
+		}
+	}
+	e.checkedSequence = tbl.Metadata().LastSequenceNumber()
+	return nil
 }
 
 // selectMetadata selects the snapshots, refs, schemas and specs to remove, and lists them in the result. If
@@ -330,10 +357,10 @@ func (c *expirationCommit) prepare(ctx context.Context, r *commit.Round) (commit
 func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	c.base = tbl
 	c.plan, err = c.expiration.selectMetadata(ctx, tbl, false)
-	if err == nil && c.plan.empty() {
-		return commit.ErrNothingToCommit
+	if err != nil || c.plan.empty() {
+		return cmp.Or(err, commit.ErrNothingToCommit)
 	}
-	return err
+	return c.expiration.keepLostDeletes(ctx, tbl, c.plan)
 }
 
 // Stage records the intent before the request is sent, so that a crash after the commit leaves no file behind.

@@ -30,15 +30,16 @@ type plan struct {
 	// Statistics holds the paths of the statistics files to remove from the table.
 	Statistics []string
 
-	planner *planner
-	tbl     *table.Table
-	head    *snapshot
-	putBack *putBack
-	added   []iceberg.ManifestEntry // the entries that are put back
-	dropped []iceberg.ManifestFile  // the missing manifests whose live entries are lost
-	rewrite map[int]bool            // indexes of manifests
-	merges  [][]*entry              // each holds the deletion vectors of one data file, oldest first
-	fixed   []check.Finding         // the findings behind Fixes
+	planner  *planner
+	tbl      *table.Table
+	head     *snapshot
+	putBack  *putBack
+	added    []iceberg.ManifestEntry // the entries that are put back
+	dropped  []iceberg.ManifestFile  // the missing manifests whose live entries are lost
+	rewrite  map[int]bool            // indexes of manifests
+	merges   [][]*entry              // each holds the deletion vectors of one data file, oldest first
+	accepted []int64                 // the snapshots whose lost deletes are accepted
+	fixed    []check.Finding         // the findings behind Fixes
 
 	previous, current attempt
 }
@@ -81,7 +82,7 @@ func (p *plan) decide() {
 		p.Operation = string(table.OpOverwrite)
 	case p.MissingRows+p.DuplicateRows > 0, len(p.dropped) > 0:
 		p.Operation = string(table.OpDelete)
-	case len(p.rewrite) > 0, len(p.head.missing) > 0:
+	case len(p.rewrite) > 0, len(p.head.missing) > 0, len(p.accepted) > 0:
 		p.Operation = string(table.OpReplace)
 	}
 }
@@ -201,6 +202,11 @@ func (p *plan) mergeVectors(group []*entry) {
 // entries. applies is false if another writer has removed the problem since the check.
 func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 	switch {
+	case f.Kind == check.LostDelete && p.planner.opts.AcceptLostDeletes:
+		p.accepted = append(p.accepted, f.AddedBy.ID)
+		return "stop reporting the lost delete", true
+	case f.Kind == check.LostDelete:
+		return "", true
 	case len(f.Entries) > 0:
 		return p.resolveEntries(f)
 	case !f.Repairable:

@@ -19,6 +19,7 @@ type Drops struct {
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
+	AcceptLostDeletes      bool // stop reporting the lost deletes, whose rows the operator has corrected
 	ExpireBroken           bool // expire the broken history, which also permits undoing the rewrites that wrote missing files
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
 	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of

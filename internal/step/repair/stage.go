@@ -14,6 +14,7 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/tableio"
@@ -195,6 +196,7 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 	if p.FilesPutBack > 0 {
 		summary[check.KeyFilesPutBack] = strconv.FormatInt(p.FilesPutBack, 10)
 	}
+	history.SetResolvedDeletes(summary, slices.Compact(slices.Sorted(slices.Values(p.accepted))))
 	return summary, after
 }
 
