@@ -21,6 +21,7 @@ import (
 	"compactor/internal/step/expire"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
+	"compactor/pkg/claim"
 )
 
 // Scheduled returns the steps of a run. Compaction and the manifest rewrite come before
@@ -40,6 +41,7 @@ func commitConfig(t runner.Target) commit.Config {
 		RunID:        r.RunID,
 		Log:          t.Log,
 		Memory:       t.Memory,
+		StaleWriters: r.Claimer != nil && r.Claimer.Mode() == claim.ModeColdFront,
 		MaxHold:      time.Duration(r.Config.Claim.MaxHold),
 		MaxRounds:    r.Config.Claim.MaxRounds,
 		BeforeRound:  t.BeforeRound,

@@ -22,8 +22,9 @@ const yieldGrace = 2 * time.Second
 // hold is one acquisition of the claim. A goroutine of its own ends it when the round has to yield, so
 // the bound does not depend on what the round is waiting for.
 type hold struct {
-	claim Claim
-	log   zerolog.Logger
+	claim    Claim
+	log      zerolog.Logger
+	acquired time.Time
 
 	ctx     context.Context // canceled when the hold is to end; with ErrYielded if it yields
 	cancel  context.CancelCauseFunc
@@ -37,8 +38,7 @@ type hold struct {
 //nolint:contextcheck // The claim's context is a child of ctx.
 func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
 	holdCtx, cancel := context.WithCancelCause(ctx)
-	h := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel}
-	acquired := time.Now()
+	h := &hold{claim: claim, log: log, ctx: holdCtx, cancel: cancel, acquired: time.Now()}
 
 	claimCtx := claim.Context()
 	stopWatchingLoss := context.AfterFunc(claimCtx, func() { onLoss(context.Cause(claimCtx)) })
@@ -48,7 +48,7 @@ func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(c
 		if err := claim.Release(ctx); err != nil {
 			log.Warn().Err(err).Msg("cannot release the claim")
 		}
-		return time.Since(acquired)
+		return time.Since(h.acquired)
 	})
 	return h
 }
@@ -62,7 +62,7 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 		case <-time.After(limit):
 		case <-backoffs:
 		}
-		if !h.awaitContention() {
+		if !h.awaitContention(contentionPollInterval, nil) {
 			return
 		}
 
@@ -73,9 +73,15 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 	})
 }
 
-// awaitContention reports whether another writer may be waiting before the hold ends.
-func (h *hold) awaitContention() bool {
-	for {
+// awaitWriter reports whether another writer may want the claim by the deadline. It is for a round that has nothing
+// else to do, so it polls more often.
+func (h *hold) awaitWriter(deadline time.Time) bool {
+	return h.awaitContention(contentionPollInterval/8, time.After(time.Until(deadline))) || h.hasYielded()
+}
+
+// awaitContention reports whether another writer may be waiting before the hold ends, or at the timeout.
+func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time) bool {
+	for isLast := false; ; {
 		contended, err := h.claim.Contended(h.ctx)
 		if h.ctx.Err() != nil {
 			return false
@@ -83,14 +89,16 @@ func (h *hold) awaitContention() bool {
 		if err != nil {
 			h.log.Warn().Err(err).Msg("cannot tell whether a writer is waiting for the claim")
 		}
-		if contended || err != nil {
-			return true
+		if contended = contended || err != nil; contended || isLast {
+			return contended
 		}
 
 		select {
 		case <-h.ctx.Done():
 			return false
-		case <-time.After(contentionPollInterval):
+		case <-timeout:
+			isLast = true
+		case <-time.After(interval):
 		}
 	}
 }
@@ -116,14 +124,14 @@ func (h *hold) pin(do func() error) error {
 	return do()
 }
 
-// interruptible returns a child of ctx that ends yieldGrace after the hold has to yield.
-func (h *hold) interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
+// cancelLater returns a child of ctx that ends a grace period after trigger does, with the same cause.
+func cancelLater(ctx, trigger context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, interrupt := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ctx, func() {
+	stop := context.AfterFunc(trigger, func() {
 		select {
 		case <-ctx.Done():
-		case <-time.After(yieldGrace):
-			interrupt(ErrYielded)
+		case <-time.After(grace):
+			interrupt(context.Cause(trigger))
 		}
 	})
 	return ctx, func() {

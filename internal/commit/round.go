@@ -98,7 +98,7 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 	}
 
 	err = h.pin(func() error {
-		ctx, cancel := h.interruptible(ctx)
+		ctx, cancel := cancelLater(ctx, h.ctx, yieldGrace)
 		defer cancel()
 		return effect(ctx, deadline)
 	})
@@ -125,29 +125,36 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	return nil
 }
 
-// run prepares and commits work, and releases the claim even after a panic.
+// run prepares and commits work, and then deletes the files that were not committed.
 func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
+	t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
+	err := r.commit(ctx, t, scope, prepare)
+	if work := t.exposedRewrite(); work != nil && t.applied != nil {
+		err = t.followWriters(ctx, work)
+	}
+	t.cleanUp(ctx)
+	return err
+}
+
+// commit runs t, and releases the claim even after a panic.
+func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	r.stepCtx = ctx
 	r.backoffs = make(chan struct{}, 1)
 	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
 	defer r.end()
 
-	t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
 	err := r.classify(ctx, t.run(ctx, scope, prepare))
 	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 	if errors.Is(err, ErrInvalidated) && t.conflicted {
 		err = outcome.Mark(outcome.ErrConflict, err)
 	}
-
-	r.release()
-	t.cleanUp(ctx)
 	return err
 }
 
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
-	if r.holds > 0 {
+	if r.Result.Attempts > 0 || r.holds > 0 && !r.session.isFollowing {
 		r.session.Result.AddRound(r.Result)
 	}
 }

@@ -70,7 +70,7 @@ func (s *Session) afterRound(ctx context.Context, n int, err error) error {
 		s.Result.Notes = append(s.Result.Notes, fmt.Sprintf("round %d was discarded: %v", n, err))
 	case err != nil && !errors.Is(err, ErrYielded):
 		return err
-	case s.nextRound() > n:
+	case s.nextRound() > n && !s.isFollowing:
 		s.countedRounds++
 	}
 

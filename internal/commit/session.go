@@ -48,6 +48,10 @@ type Config struct {
 	Log     zerolog.Logger
 	Memory  int64 // bytes for Session.CheckMetadata; 0 means a default
 
+	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
+	// validation, as ColdFront's do. See Rewrite.
+	StaleWriters bool
+
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
 	MaxRounds int           // of Session.Run; 0 means no limit
 	// BeforeRound, if not nil, is called before each round of Session.Run. An error ends the step; but see
@@ -76,6 +80,7 @@ type Session struct {
 
 	retries        retryBudget
 	countedRounds  int   // toward Config.MaxRounds
+	isFollowing    bool  // see followWriters
 	isOvertime     bool  // see IsOvertime
 	skipStatistics bool  // see StopInheritingStatistics
 	conclusion     error // see ConcludeWithError

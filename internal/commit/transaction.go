@@ -65,7 +65,9 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 		case errors.Is(err, ErrNothingToCommit):
 			return nil
 		case errors.Is(err, ErrYielded):
-			r.commitHold = min(2*r.commitHold, maxCommitHold)
+			if ranOutOfTime := r.hold != nil; ranOutOfTime {
+				r.commitHold = min(2*r.commitHold, maxCommitHold)
+			}
 			if !r.awaitRetry(ctx, err) {
 				return t.session.retries.exhausted(err)
 			}
@@ -86,6 +88,9 @@ func (t *transaction) attempt(ctx context.Context) error {
 		return err
 	}
 	if err := t.stage(ctx); err != nil {
+		return err
+	}
+	if err := t.yieldToStaleWriters(); err != nil {
 		return err
 	}
 
@@ -131,7 +136,7 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		if err := r.Files.Flush(); err != nil {
 			return err
 		}
-		if err := r.acquire(t.work != nil); err != nil {
+		if err := r.acquire(t.work != nil || s.isFollowing); err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 		return manifest.FileChanges{}, err
 	}
 
-	changes := manifest.FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: conversionOperation(tbl)}
+	changes := manifest.FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: deleteOperation(tbl)}
 	added := make(map[iceberg.DataFile]bool)
 	for _, o := range c.outputs {
 		if !added[o.deletes] {
@@ -55,14 +55,14 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	return changes, nil
 }
 
-// conversionOperation returns the operation of a conversion's snapshot. It must not be replace: a rewrite
+// deleteOperation returns the operation of a snapshot with new position deletes. It must not be replace: a rewrite
 // by Iceberg Java relies on newer equality deletes to stay, and looks for new position deletes only in
 // overwrite and delete snapshots. It would commit, and restore the deleted rows. For the same reason,
 // the new files must have the sequence number of their commit.
 //
 // Spark's streaming reader skips each of the two operations only on request. A reader that gets past any
 // such snapshot of the branch also gets past the latest, so its operation is the safest choice.
-func conversionOperation(tbl *table.Table) table.Operation {
+func deleteOperation(tbl *table.Table) table.Operation {
 	for _, s := range history.Current(tbl.Metadata()) {
 		if s.Summary != nil && (s.Summary.Operation == table.OpOverwrite || s.Summary.Operation == table.OpDelete) {
 			return s.Summary.Operation

@@ -124,22 +124,14 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 		return nil
 	}
 
-	// Translating a position requires knowing which rows were written, and in which order.
-	orderKnown := res.ordered || res.permutation != nil
-	droppedRowsKnown := !hasEqualityDeletes(current) || res.dropped != nil
-	if !orderKnown || !droppedRowsKnown {
+	if !res.knowsPositions() {
 		return changedErrorf("rows were deleted, and their positions in the outputs are unknown")
 	}
 
-	// Read the input rows that are now deleted by position and, on first use, those that were deleted originally.
-	if res.deletedAtRead == nil {
-		original := make(deletions)
-		if _, err := original.update(ctx, rb.storage, res.Group.Files); err != nil {
-			return changedErrorf("the original delete files can no longer be read: %v", err)
-		}
-		res.deletedAtRead = original
+	// Read the input rows that were deleted by position originally, and those that are deleted now.
+	if err := res.readOriginalDeletes(ctx, rb.storage); err != nil {
+		return err
 	}
-
 	deleted := maps.Clone(res.deletedAtRebase)
 	if deleted == nil {
 		deleted = maps.Clone(res.deletedAtRead)
@@ -249,7 +241,7 @@ func (res Result) withInputs(current planner.Group, deleted deletions) Result {
 	res.Group = current
 	res.dropped = maps.Clone(res.dropped)
 	for path, rows := range res.dropped {
-		res.dropped[path] = rows.Union(deleted[path].rows)
+		res.dropped[path] = rows.With(deleted[path].rows.Positions())
 	}
 	return res
 }

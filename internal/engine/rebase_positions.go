@@ -60,6 +60,24 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 	return len(next) > 0, nil
 }
 
+// knowsPositions reports whether it is known which input rows were written, and in which order.
+func (res *Result) knowsPositions() bool {
+	return (res.ordered || res.permutation != nil) && (!hasEqualityDeletes(res.Group) || res.dropped != nil)
+}
+
+// readOriginalDeletes sets deletedAtRead on first use.
+func (res *Result) readOriginalDeletes(ctx context.Context, storage iceio.IO) error {
+	if res.deletedAtRead != nil {
+		return nil
+	}
+	original := make(deletions)
+	if _, err := original.update(ctx, storage, res.Group.Files); err != nil {
+		return changedErrorf("the original delete files can no longer be read: %v", err)
+	}
+	res.deletedAtRead = original
+	return nil
+}
+
 // newlyDeletedRows returns the written rows that were deleted after the inputs were read. Rows are
 // numbered from 0 across all inputs, not counting the rows that the rewrite dropped.
 func (res *Result) newlyDeletedRows(current deletions) ([]int64, error) {

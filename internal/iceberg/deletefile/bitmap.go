@@ -43,10 +43,10 @@ func (b *Bitmap) Contains(pos int64) bool {
 // Equal reports whether two bitmaps for the same data file contain the same rows.
 func (b *Bitmap) Equal(o *Bitmap) bool { return slices.Equal(b.words, o.words) }
 
-// Union returns a new bitmap with the rows of b and o, which must be for the same data file.
-func (b *Bitmap) Union(o *Bitmap) *Bitmap {
+// With returns a copy of b in which the given positions are deleted too.
+func (b *Bitmap) With(positions []int64) *Bitmap {
 	out := &Bitmap{words: slices.Clone(b.words), rows: b.rows, Count: b.Count}
-	for _, pos := range o.Positions() {
+	for _, pos := range positions {
 		out.Add(pos)
 	}
 	return out

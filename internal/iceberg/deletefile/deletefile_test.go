@@ -47,12 +47,12 @@ func TestBitmap_IgnoresDuplicatesAndMissingRows(t *testing.T) {
 	b.Add(0)
 	b.Add(63)
 
-	union := a.Union(b)
+	union := a.With(b.Positions())
 	assert.Equal(t, []int64{0, 63, 64}, union.Positions())
 	assert.EqualValues(t, 3, union.Count)
 	assert.Equal(t, []int64{0, 64}, a.Positions(), "Union changes neither input")
 	assert.False(t, a.Equal(union))
-	assert.True(t, union.Equal(b.Union(a)))
+	assert.True(t, union.Equal(b.With(a.Positions())))
 }
 
 func writerOptions() splice.Options {

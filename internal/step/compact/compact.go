@@ -86,6 +86,8 @@ type Compaction struct {
 	plan      *planner.Plan // of the current batch
 	hasMerges bool          // the batch is expected to have delete files to merge
 
+	checkedSequence int64 // no commit up to it has a lost delete
+
 	rewrites    *rewriteRounds
 	conversions *conversionRounds
 }
@@ -127,6 +129,9 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	c.startPass(c.opts.Plan)
 	c.batches.Cold = c.opts.Cold
 	found, err := c.planNextWork(ctx, tbl)
+	if err == nil {
+		err = c.rejectLostDeletes(ctx, tbl)
+	}
 	switch s := c.session; {
 	case err != nil:
 		return false, err

@@ -102,6 +102,9 @@ func (w *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error)
 }
 
 func (w *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	if err := w.rounds.compaction.keepLostDeletes(ctx, tbl, w.head, w.change.Changes()); err != nil {
+		return table.TableCommit{}, nil, err
+	}
 	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.change.Changes(), w.round.Summary())
 	return staged, w.round.NewSnapshot(), err
 }

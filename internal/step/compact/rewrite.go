@@ -305,6 +305,9 @@ func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Tabl
 		return table.TableCommit{}, nil, err
 	}
 	changes := engine.Changes(w.results, w.rowCheck)
+	if err := w.compaction.keepLostDeletes(ctx, tbl, w.plan, changes); err != nil {
+		return table.TableCommit{}, nil, err
+	}
 	changes.SmallBytes = w.plan.Request.Options.MinFileSize
 	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), changes, w.round.Summary())
 	return staged, w.round.NewSnapshot(), err

@@ -5,8 +5,8 @@ package interop
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -68,10 +68,12 @@ func TestColdFront_LostDelete(t *testing.T) {
 			_, _, err = h.catalog().CommitTable(t.Context(), tbl.Identifier(), staged.Requirements, staged.Updates)
 			require.NoError(t, err)
 		}
-		warns := func(flags ...string) bool {
-			out, _ := h.command("check", append(flags, "--output", "json", h.table("t"))...).Output()
-			require.Contains(t, string(out), `"status": "intact"`)
-			return strings.Contains(string(out), "lost-delete")
+		requireCode := func(want int, args ...string) string {
+			t.Helper()
+			cmd := h.command(args[0], append(args[1:], h.table("t"))...)
+			out, _ := cmd.CombinedOutput()
+			require.Equal(t, want, cmd.ProcessState.ExitCode(), "version %s: %s", version, out)
+			return string(out)
 		}
 
 		// None of these commits is at fault, although each leaves deletes without a data file.
@@ -84,14 +86,23 @@ func TestColdFront_LostDelete(t *testing.T) {
 		commit(table.OpOverwrite, deletes, manifest.AddedFile{File: data[0]})
 		commit(table.OpDelete, nil, manifest.AddedFile{File: deletes[0]})
 		commit(table.OpReplace, data)
-		require.False(t, warns("--all-snapshots"))
+		require.NotContains(t, requireCode(0, "check", "--all-snapshots", "--output", "json"), "lost-delete")
+		requireCode(0, "run", "--dry-run")
 
 		commit(table.OpReplace, deletes)
 		commit(table.OpOverwrite, nil, manifest.AddedFile{File: deletes[0]})
-		require.True(t, warns(), "version %s, bounds %s", version, fmt.Sprint(deletes[0].LowerBoundValues()))
+		requireCode(6, "run")
+		requireCode(6, "expire", "--older-than", "0s")
 
-		code, _, log := h.compactor("t", "expire", "--older-than", "0s")
-		require.Zero(t, code, log)
-		require.False(t, warns("--all-snapshots"))
+		var ids []int
+		query := regexp.MustCompile(`DuckDB \((.*)\);`).FindStringSubmatch(requireCode(6, "check"))[1]
+		require.NoError(t, python.eval(t, fmt.Sprintf("result = [row[0] for row in duck.execute(%q).fetchall()]", query), &ids))
+		require.Equal(t, []int{1}, ids)
+
+		requireCode(0, "repair", "--accept-lost-deletes")
+		requireCode(0, "run")
+		h.duck("t", "UPDATE {t} SET id = 11")
+		require.Equal(t, "1", h.load("t").CurrentSnapshot().Summary.Properties["added-records"], "check recognizes an update by this count")
+		requireCode(0, "check", "--all-snapshots")
 	}
 }

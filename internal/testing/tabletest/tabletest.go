@@ -4,8 +4,10 @@ package tabletest
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -283,29 +285,33 @@ const (
 // a single partition-scoped position delete file, whereas iceberg-go writes one per data file.
 func CommitSharedPositionDelete(tb testing.TB, tbl *table.Table, ids []int64) *table.Table {
 	tb.Helper()
-	ctx := context.Background()
-	fio, err := tbl.FS(ctx)
-	require.NoError(tb, err)
-	raw, n := encodePositionDeletes(tb, tbl, ids)
-	require.Equal(tb, len(ids), n, "number of matching rows")
+	rows := map[string][]int64{}
+	for _, path := range Files(tb, tbl) {
+		rows[path] = findPositions(tb, tbl, path, ids)
+	}
+	deletes := writePositionDeletes(tb, tbl, rows)
+	require.EqualValues(tb, len(ids), deletes.Count(), "number of matching rows")
+	return Statement{deletes: deletes}.Commit(tb, tbl)
+}
 
-	path := fmt.Sprintf("%s/data/shared-deletes-%d.parquet", tbl.Location(), tbl.CurrentSnapshot().SnapshotID)
+// writePositionDeletes writes a position delete file without bounds. rows has the positions by data file.
+func writePositionDeletes(tb testing.TB, tbl *table.Table, rows map[string][]int64) iceberg.DataFile {
+	tb.Helper()
+	fio, err := tbl.FS(context.Background())
+	require.NoError(tb, err)
+	raw, n := encodePositionDeletes(tb, rows)
+
+	path := fmt.Sprintf("%s/data/shared-deletes-%s.parquet", tbl.Location(), rand.Text())
 	w, ok := fio.(icebergio.WriteFileIO)
 	require.True(tb, ok)
 	require.NoError(tb, w.WriteFile(path, raw))
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentPosDeletes, path, iceberg.ParquetFile,
 		nil, nil, nil, int64(n), int64(len(raw)))
 	require.NoError(tb, err)
-
-	tx := tbl.NewTransaction()
-	delta := tx.NewRowDelta(nil).AddDeletes(b.Build())
-	require.NoError(tb, delta.Commit(ctx))
-	next, err := tx.Commit(ctx)
-	require.NoError(tb, err)
-	return next
+	return b.Build()
 }
 
-func encodePositionDeletes(tb testing.TB, tbl *table.Table, ids []int64) ([]byte, int) {
+func encodePositionDeletes(tb testing.TB, rows map[string][]int64) ([]byte, int) {
 	tb.Helper()
 	meta := func(id int) arrow.Metadata {
 		return arrow.MetadataFrom(map[string]string{"PARQUET:field_id": fmt.Sprint(id)})
@@ -316,8 +322,8 @@ func encodePositionDeletes(tb testing.TB, tbl *table.Table, ids []int64) ([]byte
 	}, nil)
 
 	paths, positions := array.NewStringBuilder(memory.DefaultAllocator), array.NewInt64Builder(memory.DefaultAllocator)
-	for _, path := range Files(tb, tbl) {
-		for _, pos := range findPositions(tb, tbl, path, ids) {
+	for _, path := range slices.Sorted(maps.Keys(rows)) {
+		for _, pos := range rows[path] {
 			paths.Append(path)
 			positions.Append(pos)
 		}

@@ -1,0 +1,97 @@
+package engine
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/tableio"
+)
+
+// CanRebaseLateDeletes reports whether the rows of a committed result's inputs can still be located in head.
+func (res *Result) CanRebaseLateDeletes(head *snapshot.Snapshot) bool {
+	isGone := func(df iceberg.DataFile) bool { return head.ByPath[df.FilePath()] == nil }
+	return head != nil && res.knowsPositions() && !slices.ContainsFunc(res.Outputs, isGone)
+}
+
+// RebaseLateDeletes is like Rewriter.Rebase for results that are already committed. late has the rows that writers
+// have since deleted from their inputs, whose results must pass CanRebaseLateDeletes. It writes the deletes of the
+// same rows from the outputs, and returns the changes that commit them on head, the current snapshot of tbl.
+//
+//nolint:revive // Each of the six parameters is a separate input.
+func RebaseLateDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, head *snapshot.Snapshot, results []Result, late deletefile.Positions) (manifest.FileChanges, error) {
+	changes := manifest.FileChanges{SnapshotID: head.ID, Operation: deleteOperation(tbl)}
+	storage, err := files.Open(ctx, tbl)
+	if err != nil {
+		return changes, err
+	}
+
+	rb := rebaser{tbl: tbl, storage: storage}
+	for i := range results {
+		positions, err := rb.locateLateDeletes(ctx, &results[i], late)
+		if err != nil {
+			return changes, err
+		}
+		if len(positions) == 0 {
+			continue
+		}
+
+		if tbl.Metadata().Version() >= 3 {
+			replaced, err := rb.addCurrentDeletes(ctx, head, positions)
+			if err != nil {
+				return changes, err
+			}
+			changes.Remove = append(changes.Remove, replaced...)
+		}
+		written, err := rb.writeDeletes(ctx, results[i].Outputs, positions)
+		if err != nil {
+			return changes, err
+		}
+		for _, df := range written {
+			changes.Add = append(changes.Add, manifest.AddedFile{File: df})
+		}
+	}
+	return changes, nil
+}
+
+// locateLateDeletes returns the output positions of the rows in late that belong to res.
+func (rb rebaser) locateLateDeletes(ctx context.Context, res *Result, late deletefile.Positions) (deletefile.Positions, error) {
+	if !slices.ContainsFunc(res.Group.Files, func(f snapshot.File) bool { return late[f.Data.FilePath()] != nil }) {
+		return deletefile.Positions{}, nil
+	}
+	if err := res.readOriginalDeletes(ctx, rb.storage); err != nil {
+		return nil, err
+	}
+
+	deleted := maps.Clone(res.deletedAtRead)
+	for path, original := range deleted {
+		deleted[path] = fileDeletions{rows: original.rows.With(late[path])}
+	}
+	return res.outputPositions(deleted)
+}
+
+// addCurrentDeletes adds the rows that are already deleted from each data file to positions, because a new deletion
+// vector replaces all deletes of its file. It returns the replaced deletes.
+func (rb rebaser) addCurrentDeletes(ctx context.Context, head *snapshot.Snapshot, positions deletefile.Positions) (replaced []iceberg.DataFile, _ error) {
+	var files []snapshot.File
+	for path := range positions {
+		applied, err := head.Deletes.ForFile(head.ByPath[path])
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, snapshot.File{Data: head.ByPath[path].File, Applied: applied})
+		replaced = append(replaced, head.Deletes.FileScoped(path)...)
+	}
+
+	current, err := readDeletedRows(ctx, rb.storage, files, auditDeletes)
+	for path, rows := range current {
+		positions[path] = rows.With(positions[path]).Positions()
+	}
+	return replaced, err
+}
