@@ -14,8 +14,7 @@ const (
 	advisoryLockSQL = `WITH granted AS MATERIALIZED (SELECT pg_advisory_lock(` + string(advisoryKey) + `))
 SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, false) FROM granted`
 
-	advisorySecondLockSQL = `SELECT pg_advisory_lock(` + string(advisoryKey) + `)`
-	advisoryUnlockSQL     = `SELECT pg_advisory_unlock_all()`
+	advisoryUnlockSQL = `SELECT pg_advisory_unlock_all()`
 )
 
 // advisoryClaimer implements ModeAdvisory with a session-level advisory lock.
@@ -80,7 +79,7 @@ func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, err
 
 	pid, err := a.lock(ctx, conn, o.first, o.waitOptions)
 	if err == nil && o.second != nil {
-		err = a.server.lockSecond(ctx, conn, advisorySecondLockSQL, o)
+		err = a.server.lockSecond(ctx, conn, advisoryKey, o)
 	}
 	if err == nil && a.automatic && key.UUID != "" { // Unrelated tables may have equal names.
 		err = a.server.checkNotHeldElsewhere(ctx, conn, key.byUUID())

@@ -11,8 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-const bakeryLockSQL = "SELECT bakery.lock($1::text)"
-
 // wait takes the node-local lock and then draws tickets until one is granted. After a failure,
 // closing the session frees the lock, and either discard or the next writer deletes the claim row.
 func (s *bakeryLock) wait(ctx, waitCtx context.Context) error {
@@ -38,7 +36,7 @@ func (s *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrd
 	leaseCtx, cancel := context.WithTimeout(ctx, s.server.cfg.Window/2)
 	defer cancel()
 
-	if err := s.server.lockSecond(ctx, s.conn, bakeryLockSQL, o); err != nil {
+	if err := s.server.lockSecond(ctx, s.conn, bakeryOwnerKey, o); err != nil {
 		return err
 	}
 	err := s.attempt(leaseCtx)
@@ -68,7 +66,7 @@ func (s *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 func (s *bakeryLock) lock(ctx context.Context) error {
 	w := &pgWait{server: s.server, key: s.key, conn: s.conn, opts: s.opts.AcquireOptions, started: s.opts.started}
 	w.block = func(ctx context.Context) error {
-		_, err := s.conn.Exec(ctx, bakeryLockSQL, s.key.String())
+		_, err := s.conn.Exec(ctx, "SELECT bakery.lock($1::text)", s.key.String())
 		return err //nolint:wrapcheck // pgWait names the key.
 	}
 	w.observe = func(ctx context.Context, sideConn *pgx.Conn) (waitState, error) {

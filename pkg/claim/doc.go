@@ -109,8 +109,8 @@
 //
 // A key names a table by realm, namespace and name. If it also has the table's UUID, Acquire takes a
 // second lock on the UUID, in the same session. Writers that spell the name differently then still
-// exclude each other. A writer that finds its second lock held releases the first before it queues for
-// the second. ColdFront mode needs no second lock.
+// exclude each other. A writer releases the name before it queues for the UUID, and never waits for the
+// name while it holds the UUID. ColdFront mode needs no second lock.
 //
 // # Other languages
 //

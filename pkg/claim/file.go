@@ -71,7 +71,7 @@ func (f *fileClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) 
 	locked := fileLease{first}
 
 	if o.second != nil {
-		second, err := f.lock(ctx, *o.second, AcquireOptions{Timeout: o.patience}, f.cfg.Now())
+		second, err := f.lock(ctx, *o.second, AcquireOptions{Timeout: max(o.patience, time.Nanosecond)}, f.cfg.Now()) // Zero would mean no limit.
 		if errors.Is(err, ErrHeld) {
 			err = errSecondLockBusy
 		}

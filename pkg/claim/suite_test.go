@@ -48,6 +48,7 @@ func runConformance(t *testing.T, h harness) {
 	}
 	t.Run("a holder sees a waiter, and then queues behind it", h.testContended)
 	t.Run("a waiter holds no lock", h.testWaiterHoldsNothing)
+	t.Run("a writer with another realm keeps its turn", h.testOtherRealmKeepsItsTurn)
 	t.Run("writers with different keys all get their turn", h.testMixedKeys)
 	t.Run("at most one participant holds a key", h.testExclusion)
 	t.Run("different keys are independent", h.testIndependentKeys)

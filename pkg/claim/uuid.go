@@ -15,12 +15,9 @@ import (
 // otherKeyMessage is logged if writers disagree about a table's name or realm.
 const otherKeyMessage = "another writer holds this table under a different key; give all writers the same claim.realm"
 
-// How long a writer waits for its second lock. The values differ, so that of two writers that each hold the lock that
-// the other needs, only one gives way.
-const (
-	uuidPatience = 100 * time.Millisecond
-	namePatience = 800 * time.Millisecond
-)
+// uuidPatience is how long a writer waits for the UUID while it holds the name. It exceeds the bakery's
+// poll interval, so that a writer on another node that holds only the UUID gives way first.
+const uuidPatience = 250 * time.Millisecond
 
 // errSecondLockBusy means that an attempt has given up on its second lock, and holds nothing.
 var errSecondLockBusy = errors.New("the second lock of the claim is held")
@@ -32,15 +29,16 @@ type lockOrder struct {
 
 	table    Key
 	first    Key
-	second   *Key // nil if the table has no UUID
-	patience time.Duration
+	second   *Key          // nil if the table has no UUID
+	patience time.Duration // zero takes the second lock only if it is free
 }
 
 // acquireLocks acquires the locks on a table's name and UUID. The name is all that writers in other languages take,
 // and the UUID makes writers exclude each other however they name the table.
 //
-// If all writers agree on the name, they queue there and find the UUID free. Otherwise a writer releases the lock
-// that it has, and queues for the other. It therefore delays nobody while it waits, and cannot deadlock.
+// If all writers agree on the name, they queue there and find the UUID free. Otherwise a writer releases the name, so
+// that it delays nobody, and queues for the UUID. The holder of the UUID never waits for the name, so waits cannot form
+// a cycle. It takes the name if that is free, and otherwise releases the UUID and starts again.
 func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrder) (*Claim, error)) (*Claim, error) {
 	nameFirst := lockOrder{waitOptions: waitOptions{AcquireOptions: opts, started: cfg.Now()}, table: key, first: key, patience: uuidPatience}
 	if key.UUID == "" {
@@ -54,7 +52,7 @@ func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrd
 			warning.Do(func() { cfg.Logger.Warn().Stringer("claim_key", key).Str("holder", holder).Msg(otherKeyMessage) })
 		}
 	}
-	uuidFirst := lockOrder{waitOptions: nameFirst.waitOptions, table: key, first: key.byUUID(), second: &key, patience: namePatience}
+	uuidFirst := lockOrder{waitOptions: nameFirst.waitOptions, table: key, first: key.byUUID(), second: &key}
 	uuidFirst.OnWait = func(w Waiting) {
 		warn(w.Holder)
 		if opts.OnWait != nil {
@@ -79,17 +77,21 @@ func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrd
 	}
 }
 
-// lockSecond runs sql, which waits for the lock on the key in $1. The server measures the patience, so that network
-// latency does not count. After an error the caller must discard the session.
-func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, sql string, o lockOrder) error {
-	const lockNotAvailable, deadlockDetected = "55P03", "40P01"
+// lockSecond takes the advisory lock for o.second. The server measures the patience, so that network latency does not
+// count. After an error the caller must discard the session.
+func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, lock lockKey, o lockOrder) error {
+	const lockNotAvailable = "55P03"
+	sql := fmt.Sprintf("SELECT WHERE pg_try_advisory_lock(%s)", lock)
+	if o.patience > 0 {
+		sql = fmt.Sprintf("SET LOCAL lock_timeout = %d; SELECT pg_advisory_lock(%s)", o.patience.Milliseconds(), lock)
+	}
 
 	// Cancellation would close the connection, and leave the first lock held until the server noticed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.patience+s.cfg.Timing.Verify)
 	defer cancel()
-	_, err := conn.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; %s", o.patience.Milliseconds(), sql), o.second.String())
+	granted, err := conn.Exec(ctx, sql, o.second.String())
 	switch pgErr, ok := errors.AsType[*pgconn.PgError](err); {
-	case ok && (pgErr.Code == lockNotAvailable || pgErr.Code == deadlockDetected):
+	case ok && pgErr.Code == lockNotAvailable, err == nil && granted.RowsAffected() == 0:
 		return errSecondLockBusy
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("acquire claim %s: %w: %w", o.table, errNoResponse, err)

@@ -104,6 +104,63 @@ func (h harness) testWaiterHoldsNothing(t *testing.T) {
 	require.NoError(t, got.claim.Release(t.Context()))
 }
 
+// A holder that yields must not get the UUID back before the writer that has waited for it.
+func (h harness) testOtherRealmKeepsItsTurn(t *testing.T) {
+	held := acquireKey(t, h.open(t, "holder"), spelledKey("LAKE"))
+	var waiters []<-chan acquireResult
+	for i, realm := range []string{"lake", "Lake"} {
+		c := h.open(t, fmt.Sprint("waiter ", i))
+		waiters = append(waiters, enqueue(t.Context(), t, c, spelledKey(realm)))
+	}
+
+	for _, waiter := range waiters {
+		require.NoError(t, held.Release(t.Context()))
+		got := waitForResult(t, waiter)
+		require.NoError(t, got.err)
+		held = got.claim
+	}
+	require.NoError(t, held.Release(t.Context()))
+}
+
+// A session holds the name and queues for the UUID behind a writer. If that writer waited for the name once it has
+// the UUID, PostgreSQL would count a deadlock.
+func TestUUID_HolderNeverWaitsForName(t *testing.T) {
+	for mode, prefix := range map[claim.Mode]string{claim.ModeAdvisory: "iceberg:", claim.ModeBakery: "bakery owner "} {
+		t.Run(string(mode), func(t *testing.T) {
+			db := testenv.Postgres(t)
+			installMode(t, db, mode)
+			db.Exec(t, "ALTER DATABASE "+db.Name+" SET deadlock_timeout = 1")
+			c := open(t, claim.Config{Mode: mode, DSN: db.DSN})
+			held := acquireKey(t, c, spelledKey("LAKE"))
+			waiter := enqueue(t.Context(), t, c, spelledKey("lake"))
+
+			session := db.Conn(t)
+			locked := make(chan error, 1)
+			go func() {
+				_, err := session.Exec(t.Context(), "SELECT pg_advisory_xact_lock(hashtextextended(unnest($1::text[]), 0))",
+					[]string{prefix + spelledKey("lake").String(), prefix + `uuid:"table"."` + tableUUID + `"`})
+				locked <- err
+			}()
+			eventually(t, "both wait for the UUID", func() bool {
+				status, err := c.Status(t.Context(), spelledKey("LAKE"))
+				return err == nil && len(status.Waiters) == 2
+			})
+			require.NoError(t, held.Release(t.Context()))
+			require.NoError(t, <-locked)
+			require.NoError(t, waitForResult(t, waiter).err)
+			require.NoError(t, c.Close())
+
+			var sessions, deadlocks int
+			eventually(t, "the sessions have ended and reported their statistics", func() bool {
+				const sql = "SELECT numbackends, deadlocks FROM pg_stat_database WHERE datname = current_database()"
+				require.NoError(t, session.QueryRow(t.Context(), sql).Scan(&sessions, &deadlocks))
+				return sessions == 1
+			})
+			require.Zero(t, deadlocks)
+		})
+	}
+}
+
 func (h harness) testMixedKeys(t *testing.T) {
 	holders := map[string]*atomic.Int32{"lake": {}, "LAKE": {}, tableUUID: {}}
 	var writers sync.WaitGroup
