@@ -35,12 +35,13 @@ const (
 	pgLockNotAvailable      = "55P03"
 )
 
-const inspectPostgresSQL = `SELECT quote_ident(current_user), relnamespace::regnamespace::text,
- relnamespace::regnamespace::text <> quote_ident(current_schema())
-  AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = 'iceberg_type'),
- has_column_privilege(c.oid, 'metadata_location', 'UPDATE') AND has_column_privilege(c.oid, 'previous_metadata_location', 'UPDATE'),
- current_setting('transaction_read_only')::boolean
- FROM pg_class c WHERE c.oid = 'iceberg_tables'::regclass`
+// inspectPostgresSQL finds the catalog through the user's search path, and qualifies every other name.
+const inspectPostgresSQL = `SELECT pg_catalog.quote_ident(current_user), pg_catalog.quote_ident(nspname), pg_catalog.quote_literal(nspname),
+ pg_catalog.has_column_privilege(c.oid, 'metadata_location', 'UPDATE')
+  AND pg_catalog.has_column_privilege(c.oid, 'previous_metadata_location', 'UPDATE'),
+ pg_catalog.current_setting('transaction_read_only')::boolean
+ FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid OPERATOR(pg_catalog.=) c.relnamespace
+ WHERE c.oid OPERATOR(pg_catalog.=) 'iceberg_tables'::pg_catalog.regclass`
 
 // openPostgres connects to a database that already has the catalog's tables.
 func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
@@ -62,17 +63,22 @@ func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, b.settings.Timeout)
 	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "compactor-catalog")
 
-	b.db = newPostgresPool(config)
+	// Check a connection before each use, because a commit on one that broke while idle would have an unknown outcome.
+	alwaysPing := stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return true })
+	var schema schemaName
+	b.db = sql.OpenDB(pinnedConnector{stdlib.GetConnector(*config, alwaysPing), &schema})
+	b.db.SetMaxOpenConns(maxPostgresConnections)
+	b.db.SetMaxIdleConns(maxPostgresConnections)
 	if err := b.db.PingContext(ctx); err != nil {
 		return fmt.Errorf("connect to database: %w", connectionCause(err))
 	}
 
-	var role, schema string
-	var isV0InLaterSchema, canUpdate, isReadOnly bool
-	if err := b.db.QueryRowContext(ctx, inspectPostgresSQL).Scan(&role, &schema, &isV0InLaterSchema, &canUpdate, &isReadOnly); err != nil {
+	var role string
+	var canUpdate, isReadOnly bool
+	if err := b.db.QueryRowContext(ctx, inspectPostgresSQL).Scan(&role, &schema.identifier, &schema.literal, &canUpdate, &isReadOnly); err != nil {
 		return fmt.Errorf("inspect database: %w", err)
 	}
-	b.database = fmt.Sprintf("%s:%d/%s/%s", config.Host, config.Port, config.Database, schema)
+	b.database = fmt.Sprintf("%s:%d/%s/%s", config.Host, config.Port, config.Database, schema.identifier)
 
 	switch {
 	case isReadOnly:
@@ -83,27 +89,10 @@ func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
 	case !canUpdate:
 		b.readOnly = catalog.WithHint(
 			fmt.Errorf("role %s cannot commit to the catalog", role),
-			fmt.Sprintf("run GRANT UPDATE ON %s.iceberg_tables TO %s", schema, role),
+			fmt.Sprintf("run GRANT UPDATE ON %s.iceberg_tables TO %s", schema.identifier, role),
 		)
 	}
-
-	// iceberg-go assumes V1 unless the tables are in the first schema of the search path.
-	if isV0InLaterSchema {
-		_ = b.db.Close() // Nothing was written.
-		config = config.Copy()
-		config.RuntimeParams["search_path"] = schema
-		b.db = newPostgresPool(config)
-	}
 	return nil
-}
-
-// newPostgresPool returns a pool that checks a connection before each use, because a commit on one
-// that broke while idle would have an unknown outcome.
-func newPostgresPool(config *pgx.ConnConfig) *sql.DB {
-	db := stdlib.OpenDB(*config, stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return true }))
-	db.SetMaxOpenConns(maxPostgresConnections)
-	db.SetMaxIdleConns(maxPostgresConnections)
-	return db
 }
 
 // connectionCause picks the most specific cause from pgx's list of attempts, which has one line for

@@ -97,6 +97,34 @@ func TestPostgres_UsesJDBCSettingsWithoutMigrating(t *testing.T) {
 	require.False(t, migrated)
 }
 
+func TestPostgres_SearchPathFindsOnlyTables(t *testing.T) {
+	for _, route := range []string{"direct", "transaction"} {
+		for version, name := range []string{"V0 in a later schema", "V1 in public"} {
+			t.Run(route+"/"+name, func(t *testing.T) {
+				db := testenv.JDBCCatalog(t, version)
+				if version == 0 {
+					db.Exec(t, `ALTER SCHEMA public RENAME TO "Lake's"`, "CREATE SCHEMA public")
+				}
+				db.ShadowBuiltins(t)
+				uri := db.DSN
+				if version == 0 {
+					db.Exec(t, "ALTER DATABASE "+db.Name+` SET search_path = public, pg_catalog, "Lake's"`)
+				}
+				if route != "direct" {
+					uri = testenv.PgBouncer(t, db, route)
+				}
+
+				const namespace = `it's "iceberg_tables"`
+				c := catalogtest.Open(t, postgresOptions(t, uri))
+				ident := catalogtest.CreateTable(t, c, namespace, "t")
+				require.NoError(t, catalogtest.Commit(t.Context(), t, c, catalogtest.Load(t, c, ident), "x"))
+				require.Equal(t, []table.Identifier{ident}, catalogtest.WalkNamespace(t, c, namespace))
+				testenv.RequireShadowedPath(t, uri)
+			})
+		}
+	}
+}
+
 func TestPostgres_StalledServerTimesOut(t *testing.T) {
 	db := testenv.JDBCCatalog(t, 1)
 	direct := catalogtest.Open(t, postgresOptions(t, db.DSN))

@@ -45,6 +45,7 @@ type backend struct {
 	settings    catalog.Settings
 	db          *sql.DB
 	dialect     icesql.SupportedDialect
+	equals      string // the built-in equality operator
 	database    string // its address, for entry IDs
 	catalogName string
 	hasViews    bool          // the V1 schema
@@ -65,9 +66,11 @@ func (b *backend) Connect(ctx context.Context, storage *backends.Store) (err err
 	switch uri := parseURI(b.settings.URI); uri.scheme {
 	case "", "file", "sqlite":
 		b.dialect = icesql.SQLite
+		b.equals = "="
 		err = b.openSQLite(ctx, uri)
 	case "postgres", "postgresql":
 		b.dialect = icesql.Postgres
+		b.equals = "OPERATOR(pg_catalog.=)"
 		b.timeout = b.settings.Timeout
 		err = b.openPostgres(ctx, uri)
 	default:
@@ -185,15 +188,16 @@ func (b *backend) WithTimeout(ctx context.Context) (context.Context, context.Can
 	return context.WithTimeout(ctx, b.timeout)
 }
 
+// In these statements, %[1]s is backend.equals.
 const (
-	selectPointerSQL = `SELECT metadata_location, COALESCE(previous_metadata_location, ''), %s FROM iceberg_tables
- WHERE catalog_name = $1 AND table_namespace = $2 AND table_name = $3 AND metadata_location IS NOT NULL`
+	selectPointerSQL = `SELECT metadata_location, COALESCE(previous_metadata_location, ''), %[2]s FROM iceberg_tables
+ WHERE catalog_name %[1]s $1 AND table_namespace %[1]s $2 AND table_name %[1]s $3 AND metadata_location IS NOT NULL`
 
 	// Rows written before a migration to V1, or by a client that only knows V0, have no type.
-	isTableSQL = `(iceberg_type = 'TABLE' OR iceberg_type IS NULL)`
+	isTableSQL = `(iceberg_type %[1]s 'TABLE' OR iceberg_type IS NULL)`
 
 	swapPointerSQL = `UPDATE iceberg_tables SET metadata_location = $1, previous_metadata_location = $2
- WHERE catalog_name = $3 AND table_namespace = $4 AND table_name = $5 AND metadata_location = $6`
+ WHERE catalog_name %[1]s $3 AND table_namespace %[1]s $4 AND table_name %[1]s $5 AND metadata_location %[1]s $6`
 
 	// swapFailed begins the message of an error returned by swapPointerSQL.
 	swapFailed = "error updating table information"
@@ -206,9 +210,9 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 	namespace := encodeNamespace(ident[:len(ident)-1])
 	name := ident[len(ident)-1]
 
-	query := fmt.Sprintf(selectPointerSQL, "TRUE")
+	query := fmt.Sprintf(selectPointerSQL, b.equals, "TRUE")
 	if b.hasViews {
-		query = fmt.Sprintf(selectPointerSQL, isTableSQL)
+		query = fmt.Sprintf(selectPointerSQL, b.equals, fmt.Sprintf(isTableSQL, b.equals))
 	}
 	ctx, cancel := b.WithTimeout(ctx)
 	defer cancel()
@@ -238,7 +242,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		defer conn.Close() //nolint:errcheck // This only returns the connection to the pool.
 
 		a.Sent.Store(true)
-		result, err := conn.ExecContext(ctx, swapPointerSQL, next, current, b.catalogName, namespace, name, current)
+		result, err := conn.ExecContext(ctx, fmt.Sprintf(swapPointerSQL, b.equals), next, current, b.catalogName, namespace, name, current)
 		if sqlState(err) == pgSerializationFailure { // A lost race, at isolation levels above READ COMMITTED.
 			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
 		}
