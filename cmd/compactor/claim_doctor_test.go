@@ -207,7 +207,11 @@ func (m *meshFixture) applyRemedies(doc claimcmd.DoctorReport) {
 }
 
 func testDoctorPooler(t *testing.T, m *meshFixture) {
-	r := m.runWithDSN(testenv.PgBouncer(t, m.dbs[0], "session"), "claim", "doctor", "--output", "json")
+	pooled := testenv.PgBouncer(t, m.dbs[0], "session")
+	r := m.runWithDSN(pooled, "claim", "doctor", "--claim-pooler", "session")
+	require.Zero(t, r.code, r.stdout+r.stderr)
+
+	r = m.runWithDSN(pooled, "claim", "doctor", "--output", "json")
 	require.Equal(t, 2, r.code, r.stderr)
 
 	var doc claimcmd.DoctorReport
@@ -215,8 +219,9 @@ func testDoctorPooler(t *testing.T, m *meshFixture) {
 	require.Len(t, doc.Nodes, 1)
 	require.Len(t, doc.Nodes[0].Findings, 1)
 	require.Equal(t, bakery.Finding{
-		Severity: bakery.Error, Code: "pooler", Node: "n1", Remedy: "connect to PostgreSQL directly.",
-		Text: "connection pooler detected; claims need a dedicated session",
+		Severity: bakery.Error, Code: "pooler", Node: bakery.LocalNode,
+		Remedy: "connect directly, or set claim.pooler to session if the pooler runs in session mode.",
+		Text:   "connection pooler detected; claims need a dedicated session",
 	}, doc.Nodes[0].Findings[0])
 }
 

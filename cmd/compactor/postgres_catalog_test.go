@@ -52,6 +52,20 @@ func TestPostgresCatalog_LostResponseIsConfirmedByReload(t *testing.T) {
 	require.ElementsMatch(t, tabletest.Rows(t, before), tabletest.Rows(t, f.load()))
 }
 
+func TestPostgresCatalog_CommandsIgnoreSearchPath(t *testing.T) {
+	t.Parallel()
+	f := newPostgresCatalogFixture(t)
+	f.db.ShadowBuiltins(t)
+	f.env["COMPACTOR_CATALOG_URI"] = f.db.DSN
+	f.env["COMPACTOR_CLAIM_POSTGRES"] = f.db.DSN
+	f.env["COMPACTOR_CLAIM_MODE"] = "advisory"
+	f.env["COMPACTOR_CLAIM_REALM"] = "lake"
+
+	for _, r := range []execution{f.runOnTable("doctor"), f.runOnTable("run")} {
+		require.Equal(t, 0, r.code, r.stdout+r.stderr)
+	}
+}
+
 func TestPostgresCatalog_MissingUpdatePrivilegeFailsEarly(t *testing.T) {
 	t.Parallel()
 	f := newPostgresCatalogFixture(t)

@@ -89,8 +89,9 @@ func (d *doctor) checkPostgres(ctx context.Context) {
 	var now time.Time
 	var encrypted bool
 	sent := d.opts.Now()
-	err = conn.QueryRow(ctx, `SELECT current_setting('server_version'), current_user, current_database(), clock_timestamp(),
-		coalesce((SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()), false)`).Scan(&version, &role, &database, &now, &encrypted)
+	// Every name is qualified, because other roles may control the search path.
+	err = conn.QueryRow(ctx, `SELECT pg_catalog.current_setting('server_version'), current_user, current_catalog, pg_catalog.clock_timestamp(),
+		coalesce((SELECT ssl FROM pg_catalog.pg_stat_ssl WHERE pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()), false)`).Scan(&version, &role, &database, &now, &encrypted)
 	if err != nil {
 		d.fail(componentClaim, "postgresql", fmt.Errorf("query PostgreSQL version: %w", err), "check the server log")
 		return

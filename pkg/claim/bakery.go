@@ -59,22 +59,23 @@ const (
 
 // openBakery checks the server, the connection, the schema and the grants.
 func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
-	server, info, err := probeServer(ctx, cfg)
+	server, err := newServer(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if err := server.checkPooler(info); err != nil {
-		return nil, err
-	}
-	if !info.hasBakery {
-		return nil, server.bakeryMissingError(nil)
-	}
-
 	conn, err := server.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer server.close(ctx, conn)
+
+	info, err := server.prepareSession(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	if !info.hasBakery {
+		return nil, server.bakeryMissingError(nil)
+	}
 	if err := server.checkGrants(ctx, conn, writerRole, claimFunctions()); err != nil {
 		return nil, err
 	}

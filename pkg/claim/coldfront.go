@@ -224,7 +224,12 @@ func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
 func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (coldFrontClaim, error) {
 	s := c.server
 	var held coldFrontClaim
-	if err := s.begin(ctx, conn); err != nil {
+
+	// The role's timeouts are disabled, because the caller limits the wait. The idle timeout cannot fire during the call.
+	setupSQL := fmt.Sprintf(`SET TRANSACTION READ WRITE; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
+SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL client_connection_check_interval = %d; %s %s`,
+		s.cfg.Timing.Lease.Milliseconds(), s.cfg.Timing.ConnectionCheck.Milliseconds(), keepaliveSQL("SET LOCAL"), disableTransactionTimeoutSQL(true))
+	if err := s.begin(ctx, conn, setupSQL); err != nil {
 		return held, err
 	}
 
@@ -295,28 +300,6 @@ func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m co
 		}
 	}
 	return held, nil
-}
-
-// begin opens the claim's transaction. All settings are transaction-local, so they work through a
-// pooler and do not leak to the session's next user.
-//
-// The role's timeouts are disabled, because the caller limits the wait. The idle timeout cannot fire
-// during the call. READ COMMITTED is required: a stricter level would never see the peers' acks, and
-// would pin a snapshot for the whole claim.
-func (s *pgServer) begin(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
-	defer cancel()
-	sql := fmt.Sprintf(`BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
-SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
-SET LOCAL idle_in_transaction_session_timeout = %d;
-SET LOCAL client_connection_check_interval = %d;
-%s
-%s`,
-		s.cfg.Timing.Lease.Milliseconds(), s.cfg.Timing.ConnectionCheck.Milliseconds(), keepaliveSQL("SET LOCAL"), disableTransactionTimeoutSQL(true))
-	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
-		return fmt.Errorf("begin claim transaction at PostgreSQL %s: %w", s.address, err)
-	}
-	return nil
 }
 
 // classifyColdFront returns a *SetupError if ColdFront's function lacks a permission or rejects the

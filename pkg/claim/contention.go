@@ -29,7 +29,11 @@ func (s *pgServer) checkOnObserver(query func(context.Context, *pgx.Conn) (bool,
 			}
 		}
 		defer s.observers.put(ctx, conn)
-		return query(ctx, conn)
+		err = s.withTransaction(ctx, conn, func(ctx context.Context, conn *pgx.Conn) error {
+			contended, err = query(ctx, conn)
+			return err
+		})
+		return contended || err != nil, err
 	}
 }
 

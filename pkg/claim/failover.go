@@ -63,10 +63,10 @@ func (s *pgServer) formerLeaseRemaining(ctx context.Context, conn *pgx.Conn) (ti
 		lease = s.cfg.Window // Half for the lease, and half for a commit in flight.
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
-	defer cancel()
 	var age *float64
-	err := conn.QueryRow(ctx, promotionAgeSQL).Scan(&age)
+	err := s.withTransaction(ctx, conn, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, promotionAgeSQL).Scan(&age)
+	})
 	_, rejected := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):

@@ -114,17 +114,18 @@ func (m *Mesh) ForceRelease(ctx context.Context, ticket int64) (found bool, err 
 // callSchema runs fn on a new connection after checking the grants, and classifies its error.
 func callSchema[T any](ctx context.Context, m *Mesh, role string, functions []string, fn func(context.Context, *pgx.Conn) (T, error)) (result T, err error) {
 	err = m.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		if _, err := conn.Exec(ctx, "SET TRANSACTION READ WRITE"); err != nil { // The role's default may be read-only.
+			return fmt.Errorf("prepare session at PostgreSQL %s: %w", m.server.address, err)
+		}
 		if err := m.server.checkGrants(ctx, conn, role, functions); err != nil {
 			return err
 		}
 
-		// Override role and database defaults that the schema does not support.
-		const setupSQL = `SET default_transaction_isolation = 'read committed'; SET default_transaction_read_only = off`
-		if _, err := conn.PgConn().Exec(ctx, setupSQL).ReadAll(); err != nil {
-			return fmt.Errorf("prepare session at PostgreSQL %s: %w", m.server.address, err)
+		var err error
+		if result, err = fn(ctx, conn); err == nil {
+			_, err = conn.Exec(ctx, "COMMIT")
 		}
-
-		if result, err = fn(ctx, conn); err != nil {
+		if err != nil {
 			return m.server.classifyBakery(fmt.Errorf("PostgreSQL %s: %w", m.server.address, err))
 		}
 		return nil

@@ -1,6 +1,7 @@
 package claim
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -109,6 +110,8 @@ func (c Config) checkGrace() error {
 
 // connect opens a connection, allowing Timing.Connect for each address in the DSN. It returns a
 // *SetupError for authentication, database name and TLS failures.
+//
+// The search path is not pinned yet. Run statements only after begin or prepareSession.
 func (s *pgServer) connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := pgx.ConnectConfig(ctx, s.connConfig.Copy())
 	if err == nil {
@@ -186,9 +189,6 @@ func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, err
 	var info serverInfo
 	err := conn.QueryRow(ctx, inspectSQL).Scan(&info.version, &info.pid, &info.standby, &info.hasColdFront, &info.canUseColdFront, &info.canCallColdFront,
 		&info.hasBakery, &info.hasColdFrontSchema, &info.hasSpock)
-	if errors.Is(err, context.DeadlineExceeded) && s.cfg.Pooler == PoolerSession { // A pooler accepts connections that it cannot serve yet.
-		err = fmt.Errorf("%w; the pool may be full: it needs a session for each writer that holds or waits for a claim, and two more", err)
-	}
 	if err != nil {
 		return info, fmt.Errorf("inspect PostgreSQL %s: %w", s.address, err)
 	}
@@ -228,15 +228,29 @@ func (s *pgServer) checkSupported(info serverInfo) error {
 
 // prepareSession configures a session for a session-level lock. It repeats the server checks,
 // because the DSN may resolve to a different server than it did in Open.
-func (s *pgServer) prepareSession(ctx context.Context, conn *pgx.Conn) (serverInfo, error) {
-	info, err := s.inspect(ctx, conn)
+//
+// The session becomes a lease: the server terminates it once the client has been idle for Timing.Lease.
+// Role and database timeouts that could end it earlier are disabled.
+func (s *pgServer) prepareSession(ctx context.Context, conn *pgx.Conn) (info serverInfo, err error) {
+	err = s.withTransaction(ctx, conn, func(ctx context.Context, conn *pgx.Conn) error {
+		if info, err = s.inspect(ctx, conn); err != nil {
+			return err
+		}
+		return errors.Join(s.checkSupported(info), s.checkPooler(info))
+	})
 	if err != nil {
 		return info, err
 	}
-	if err := errors.Join(s.checkSupported(info), s.checkPooler(info)); err != nil {
-		return info, err
+
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
+	defer cancel()
+	sql := fmt.Sprintf(`SET search_path = %s; SET statement_timeout = 0; SET lock_timeout = 0; SET idle_in_transaction_session_timeout = 0;
+SET idle_session_timeout = %d; SET client_connection_check_interval = %d; %s %s`,
+		schema.SearchPath, s.cfg.Timing.Lease.Milliseconds(), s.cfg.Timing.ConnectionCheck.Milliseconds(), keepaliveSQL("SET"), disableTransactionTimeoutSQL(false))
+	if _, err := conn.Exec(ctx, sql); err != nil {
+		return info, fmt.Errorf("prepare session at PostgreSQL %s: %w", s.address, err)
 	}
-	return info, s.setSessionTimeouts(ctx, conn)
+	return info, nil
 }
 
 // discard closes the session of a failed wait. It first runs releaseSQL, so that anything granted
@@ -291,21 +305,6 @@ func (s *pgServer) checkPooler(info serverInfo) error {
 	}
 }
 
-// setSessionTimeouts turns the session into a lease: the server terminates it once the client has
-// been idle for Timing.Lease. It disables role and database timeouts that could end it earlier.
-func (s *pgServer) setSessionTimeouts(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
-	defer cancel()
-	sql := fmt.Sprintf(`SET statement_timeout = 0; SET lock_timeout = 0; SET idle_in_transaction_session_timeout = 0;
-SET idle_session_timeout = %d; SET client_connection_check_interval = %d; %s
-%s`,
-		s.cfg.Timing.Lease.Milliseconds(), s.cfg.Timing.ConnectionCheck.Milliseconds(), keepaliveSQL("SET"), disableTransactionTimeoutSQL(false))
-	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
-		return fmt.Errorf("set session timeouts at PostgreSQL %s: %w", s.address, err)
-	}
-	return nil
-}
-
 // disableTransactionTimeoutSQL disables transaction_timeout on servers that have the setting. If
 // local is true, it affects only the current transaction.
 func disableTransactionTimeoutSQL(local bool) string {
@@ -318,14 +317,50 @@ func keepaliveSQL(set string) string {
 	return fmt.Sprintf("%[1]s tcp_keepalives_idle = 10; %[1]s tcp_keepalives_interval = 5; %[1]s tcp_keepalives_count = 4; %[1]s tcp_user_timeout = 0;", set)
 }
 
-// withConn runs fn on a temporary connection, within Timing.Connect.
+// withConn runs fn in withTransaction on a temporary connection.
 func (s *pgServer) withConn(ctx context.Context, fn func(ctx context.Context, conn *pgx.Conn) error) error {
 	conn, err := s.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.close(ctx, conn)
+	return s.withTransaction(ctx, conn, fn)
+}
+
+// withTransaction runs fn within Timing.Connect, in a transaction that is rolled back unless fn commits it.
+// If the transaction cannot be ended, the connection is closed.
+func (s *pgServer) withTransaction(ctx context.Context, conn *pgx.Conn, fn func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
-	return fn(ctx, conn)
+	if err := s.begin(ctx, conn, fmt.Sprint("SET LOCAL idle_in_transaction_session_timeout = ", s.cfg.Timing.Connect.Milliseconds())); err != nil {
+		return err
+	}
+
+	err := fn(ctx, conn)
+	if conn.PgConn().TxStatus() == 'I' {
+		return err
+	}
+	if _, endErr := conn.Exec(ctx, "ROLLBACK"); endErr != nil {
+		s.close(ctx, conn)
+		return cmp.Or(err, fmt.Errorf("end transaction at PostgreSQL %s: %w", s.address, endErr))
+	}
+	return err
+}
+
+// begin opens a transaction, pins its search path and runs setupSQL. Transaction-local settings work
+// through a pooler, and do not leak to the session's next user.
+//
+// READ COMMITTED is required: a stricter level would never see the peers' acks, and would pin a
+// snapshot for a whole claim.
+func (s *pgServer) begin(ctx context.Context, conn *pgx.Conn, setupSQL string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
+	defer cancel()
+	_, err := conn.Exec(ctx, "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = "+schema.SearchPath+"; "+setupSQL)
+	if errors.Is(err, context.DeadlineExceeded) && s.cfg.Pooler == PoolerSession { // A pooler accepts connections that it cannot serve yet.
+		err = fmt.Errorf("%w; the pool may be full: it needs a session for each writer that holds or waits for a claim, and two more", err)
+	}
+	if err != nil {
+		return fmt.Errorf("begin transaction at PostgreSQL %s: %w", s.address, err)
+	}
+	return nil
 }

@@ -87,14 +87,13 @@ func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
 	return e.findings, nil
 }
 
-// checkBasics checks the connection, the grants, the schema version and the node's state.
+// checkBasics checks the grants, the schema version and the node's state.
 func (e *examination) checkBasics(ctx context.Context) error {
-	var pid uint32
 	var stats, execute bool
 	var version int
 	var role string
-	err := e.queryRow(ctx, "read grants and schema version", []any{&pid, &stats, &execute, &version, &role}, `
-SELECT pg_backend_pid(), pg_has_role('bakery_owner', 'pg_read_all_stats', 'USAGE'),
+	err := e.queryRow(ctx, "read grants and schema version", []any{&stats, &execute, &version, &role}, `
+SELECT pg_has_role('bakery_owner', 'pg_read_all_stats', 'USAGE'),
        has_schema_privilege('bakery', 'USAGE') AND has_function_privilege('bakery.claim(text, text)', 'EXECUTE'),
        (SELECT max(version) FROM bakery.migrations), quote_ident(current_user)`)
 	if err != nil {
@@ -105,9 +104,6 @@ SELECT pg_backend_pid(), pg_has_role('bakery_owner', 'pg_read_all_stats', 'USAGE
 		return err
 	}
 
-	if pid != e.conn.PgConn().PID() {
-		e.add(Error, "pooler", "connect to PostgreSQL directly.", "connection pooler detected; claims need a dedicated session")
-	}
 	if !stats {
 		e.add(Error, "stats", "GRANT pg_read_all_stats TO bakery_owner;", "role bakery_owner cannot read the heartbeats of the peers, so no claim can be acquired")
 	}

@@ -36,12 +36,17 @@ const (
 	stateLeaving = "leaving"
 )
 
+// SearchPath is the search_path for all statements about claims. With any other schema in the path, a
+// role that can create a function, operator or type there could run code as the connecting role.
+const SearchPath = "pg_catalog, pg_temp"
+
 // disableTimeoutsSQL overrides role and database timeouts, because a session sits idle while other
 // nodes are being changed.
 const disableTimeoutsSQL = `SELECT set_config(name, '0', false) FROM pg_settings
  WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')`
 
-// connect opens a session and reads the node's state. It returns a *CheckError if access is denied.
+// connect opens a session and reads the node's state. It returns a *CheckError if access is denied,
+// or if the session is not dedicated.
 func connect(ctx context.Context, n Node) (*member, error) {
 	conf, err := ParseDSN(n.DSN)
 	if err != nil {
@@ -53,7 +58,7 @@ func connect(ctx context.Context, n Node) (*member, error) {
 	}
 
 	m := &member{Node: n, conn: conn}
-	err = m.exec(ctx, "disable timeouts", disableTimeoutsSQL)
+	err = m.prepare(ctx)
 	if err == nil {
 		err = m.reload(ctx)
 	}
@@ -62,6 +67,21 @@ func connect(ctx context.Context, n Node) (*member, error) {
 		return nil, m.classifyDenied(err)
 	}
 	return m, nil
+}
+
+// prepare configures the session. A transaction pooler would pass the settings on to other clients, and
+// run later statements without them.
+func (m *member) prepare(ctx context.Context) error {
+	var pid uint32
+	if err := m.queryRow(ctx, "look for a pooler", []any{&pid}, "SELECT pg_catalog.pg_backend_pid()", pgx.QueryExecModeExec); err != nil {
+		return err
+	}
+	if pid != m.conn.PgConn().PID() && !m.SessionPooling {
+		return &CheckError{Findings: []Finding{{Severity: Error, Code: "pooler", Node: m.Name,
+			Text:   "connection pooler detected; claims need a dedicated session",
+			Remedy: "connect directly, or set claim.pooler to session if the pooler runs in session mode."}}}
+	}
+	return m.exec(ctx, "prepare session", "SET search_path = "+SearchPath+"; "+disableTimeoutsSQL)
 }
 
 // close closes the session and ignores errors.

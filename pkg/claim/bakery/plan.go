@@ -22,6 +22,8 @@ type Node struct {
 	// and REPLICATION, and Install grants it access to the published tables. The peers store the
 	// string, including any password, in pg_subscription, where only superusers can read it.
 	PeerDSN string
+	// SessionPooling declares that a pooler at DSN runs in session mode. By default a pooler is rejected.
+	SessionPooling bool
 }
 
 // Plan describes a whole mesh. Nodes that are not yet members are added in the given order.

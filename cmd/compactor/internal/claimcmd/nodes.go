@@ -14,6 +14,7 @@ import (
 	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -39,7 +40,7 @@ func nodeFlags() []cli.Flag {
 }
 
 // parseNodeFlag parses the NAME=DSN values of --peer or --link.
-func parseNodeFlag(c *cli.Context, env cmdline.Env, flag string) (nodes []bakery.Node, err error) {
+func parseNodeFlag(c *cli.Context, s *session.Session, flag string) (nodes []bakery.Node, err error) {
 	repeated, ok := c.Generic(flag).(*repeatedFlag)
 	if !ok {
 		return nil, nil
@@ -55,11 +56,11 @@ func parseNodeFlag(c *cli.Context, env cmdline.Env, flag string) (nodes []bakery
 			return nil, outcome.Usagef("--%s %s is given twice", flag, name)
 		}
 
-		dsn, err := resolveDSN(env, source)
+		dsn, err := resolveDSN(s.Env, source)
 		if err != nil {
 			return nil, outcome.Usagef("--%s %s: %w", flag, name, err)
 		}
-		nodes = append(nodes, bakery.Node{Name: name, DSN: dsn})
+		nodes = append(nodes, bakery.Node{Name: name, DSN: dsn, SessionPooling: s.Config.Claim.Pooler == claim.PoolerSession})
 	}
 	return nodes, nil
 }
@@ -101,7 +102,7 @@ func localNode(s *session.Session, name string) (bakery.Node, error) {
 	if dsn == "" {
 		return bakery.Node{}, outcome.Usagef("claim.postgres is not set: set it to the local node's connection string")
 	}
-	return bakery.Node{Name: name, DSN: dsn.Reveal()}, nil
+	return bakery.Node{Name: name, DSN: dsn.Reveal(), SessionPooling: s.Config.Claim.Pooler == claim.PoolerSession}, nil
 }
 
 // parseNodes returns the local node followed by its peers. The local node is named defaultName
@@ -115,11 +116,11 @@ func parseNodes(c *cli.Context, s *session.Session, defaultName string) ([]baker
 		return nil, outcome.Usagef("--node is missing: name the node that claim.postgres connects to")
 	}
 
-	peers, err := parseNodeFlag(c, s.Env, "peer")
+	peers, err := parseNodeFlag(c, s, "peer")
 	if err != nil {
 		return nil, err
 	}
-	links, err := parseNodeFlag(c, s.Env, "link")
+	links, err := parseNodeFlag(c, s, "link")
 	if err != nil {
 		return nil, err
 	}

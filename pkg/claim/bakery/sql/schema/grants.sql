@@ -1,7 +1,6 @@
 -- PUBLIC has no access. bakery_writer may acquire and inspect claims. Installation and repair require
 -- membership in bakery_owner.
 REVOKE ALL ON ALL FUNCTIONS IN SCHEMA bakery FROM PUBLIC;
-REVOKE ALL ON ALL PROCEDURES IN SCHEMA bakery FROM PUBLIC;
 GRANT USAGE ON SCHEMA bakery TO bakery_writer;
 GRANT EXECUTE ON FUNCTION
   bakery.lock(text), bakery.claim(text, text), bakery.hello(text), bakery.goodbye(), bakery.waiting(bigint), bakery.poke(bigint),
@@ -9,4 +8,3 @@ GRANT EXECUTE ON FUNCTION
   bakery.register(bigint, text), bakery.registered(), bakery.sweep(), bakery.status(text), bakery.local_owner(text), bakery.node(),
   bakery.keep(bigint)
 TO bakery_writer;
-GRANT EXECUTE ON PROCEDURE bakery.acquire(text, text, bigint, interval) TO bakery_writer;
