@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds compactor and tests it end to end: creates a fragmented table, runs every step, and checks
-# rows, files and exit codes. By default it starts local servers and tests MinIO
+# claims, commits, rows, files and exit codes. By default it starts local servers and tests MinIO
 # with static credentials, vended credentials and remote signing. To use other servers, set:
 #
 #   SMOKE_CATALOG_URI            base URL of the REST catalog
@@ -10,7 +10,8 @@
 #   SMOKE_S3_REGION              object store region (default: us-east-1)
 #   SMOKE_S3_ACCESS_KEY_ID       access key (default: vended credentials or remote signing)
 #   SMOKE_S3_SECRET_ACCESS_KEY
-#   SMOKE_POSTGRES               connection string for claims (default: file locks)
+#   SMOKE_POSTGRES               superuser connection string of a scratch database, in which the
+#                                test installs the bakery (default: file locks)
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -21,5 +22,6 @@ if [ -z "${SMOKE_CATALOG_URI:-}" ]; then
 	tests='^TestSmoke(_MinIO)?$'
 fi
 cd "$root"
-# Disable VCS stamping, which fails if another user owns the checkout.
-GOFLAGS=-buildvcs=false go test -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/testing/smoke
+# Disable VCS stamping, which fails if another user owns the checkout. The test builds the binary
+# without cgo, so the same setting here compiles the dependencies only once.
+CGO_ENABLED=0 GOFLAGS="-buildvcs=false -vet=off" go test -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/testing/smoke

@@ -1,6 +1,6 @@
 // Package smoke tests the compactor binary end to end. It creates a fragmented table in a new
-// namespace, runs every maintenance step, and checks rows, files and exit codes. It uses local test
-// servers unless the environment variables listed in scripts/smoke.sh select others.
+// namespace, runs every maintenance step, and checks claims, commits, rows, files and exit codes. It uses
+// local test servers unless the environment variables listed in scripts/smoke.sh select others.
 package smoke
 
 import (
@@ -9,16 +9,17 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
@@ -28,9 +29,12 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/testenv"
+	"compactor/pkg/claim"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
+
+const realm = "smoke"
 
 // settings holds the addresses and credentials of the servers.
 type settings struct {
@@ -71,6 +75,7 @@ type job struct {
 	env    []string
 	cat    *catalog.Catalog
 	ident  table.Identifier
+	writer claim.Claimer // takes the claim as another writer of the table
 }
 
 // runSmoke creates a table, runs every step and drops the table. On failure, the table is kept for
@@ -80,6 +85,7 @@ func runSmoke(t *testing.T, s settings) {
 	j := job{binary: testenv.CompactorBinary(t), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
 	j.env = slices.Concat(os.Environ(), s.writeConfig(t, dir))
 	j.cat = s.openCatalog(t)
+	j.writer = j.openWriter(t, s, dir)
 	ctx, name := storetest.Context(t.Context(), j.cat.Store()), strings.Join(j.ident, ".")
 	t.Logf("creating %s", name)
 	_, err := demo.Create(ctx, j.cat.Client(), j.ident)
@@ -87,6 +93,10 @@ func runSmoke(t *testing.T, s settings) {
 	require.NoError(t, demo.Fill(ctx, j.cat, j.ident))
 	before := j.loadState(t)
 	require.Equal(t, []int{500, 3, 21, 197938}, []int{len(before.data), len(before.deletes), before.snapshots, int(before.rows.Rows)})
+
+	// The store's clock counts seconds, so the orphan is planted well before it is removed.
+	orphan := before.table.Location() + "/data/orphan.parquet"
+	require.NoError(t, fileSystem(t, before.table).WriteFile(orphan, []byte("PAR1")))
 
 	j.run(t, 0, "config", "validate")
 	j.run(t, 0, "inspect", name)
@@ -96,16 +106,16 @@ func runSmoke(t *testing.T, s settings) {
 	require.Equal(t, before.table.MetadataLocation(), j.loadState(t).table.MetadataLocation(), "the table must be unchanged")
 
 	// The first run compacts the table, and the second is a no-op.
-	requireReport(t, j.run(t, 0, "run", "--output", "json", name), "done", demo.Files)
-	after := j.loadState(t)
+	var after tableState
+	report := j.runBetweenWriters(t, 1, func(bool) { after = j.loadState(t) }, "run", "--output", "json", name)
+	requireReport(t, report, "done", demo.Files)
 	require.Len(t, after.data, len(demo.Regions()))
 	require.Empty(t, after.deletes)
 	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
 	requireReport(t, j.run(t, 0, "run", "--output", "json", name), "nothing-to-do", 0)
 
 	// Expiration removes the older snapshots and their files, except those that the tag references.
-	j.run(t, 0, "expire", "--older-than", "0s", name)
-	after = j.loadState(t)
+	j.runBetweenWriters(t, 1, func(bool) { after = j.loadState(t) }, "expire", "--older-than", "0s", name)
 	require.Equal(t, 2, after.snapshots)
 	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
 	for _, path := range before.data {
@@ -114,7 +124,7 @@ func runSmoke(t *testing.T, s settings) {
 
 	j.run(t, 0, "manifests", name)
 	j.replaceStatistics(t, name, after.table)
-	j.removeOrphans(t, name, after.table)
+	j.removeOrphan(t, name, after.table, orphan)
 	j.run(t, 0, "compact", name)
 	require.Equal(t, before.rows, j.loadState(t).rows)
 
@@ -135,20 +145,77 @@ func (j job) replaceStatistics(t *testing.T, name string, tbl *table.Table) {
 	require.Greater(t, len(stored[0].BlobMetadata), 1)
 }
 
-// removeOrphans expects orphans to succeed, or to explain itself if the catalog signs no list requests.
-func (j job) removeOrphans(t *testing.T, name string, tbl *table.Table) {
+// removeOrphan expects orphans to remove a file under the claim, or to explain itself if the catalog
+// signs no list requests.
+func (j job) removeOrphan(t *testing.T, name string, tbl *table.Table, orphan string) {
 	t.Helper()
-	fio, err := tbl.FS(t.Context())
-	require.NoError(t, err)
-
-	for _, err := range fio.(*store.FS).List(t.Context(), tbl.Location()) {
+	for _, err := range fileSystem(t, tbl).List(t.Context(), tbl.Location()) {
 		if errors.As(err, new(*store.SignError)) {
 			require.Contains(t, string(j.run(t, 3, "orphans", "--output", "json", name)), "does not sign list requests")
 			return
 		}
 		require.NoError(t, err)
 	}
-	j.run(t, 0, "orphans", name)
+	observe := func(claimed bool) { require.Equal(t, !claimed, exists(t, tbl, orphan)) }
+	j.runBetweenWriters(t, 0, observe, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight", name)
+}
+
+// openWriter installs the bakery, unless the test uses file locks, and returns a claimer.
+func (j job) openWriter(t *testing.T, s settings, dir string) claim.Claimer {
+	cfg := claim.Config{Mode: claim.ModeFile, Dir: dir}
+	if s.Postgres != "" {
+		j.run(t, 0, "claim", "install", "--node", "smoke")
+		cfg = claim.Config{Mode: claim.ModeBakery, DSN: s.Postgres}
+	}
+	writer, err := claim.Open(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, writer.Close()) })
+	return writer
+}
+
+// runBetweenWriters queues compactor behind one writer and ahead of another, and returns its output.
+// compactor must make the given number of commits, all under its claim. Each writer calls observe while it
+// holds the claim; the argument reports whether compactor has had its turn.
+func (j job) runBetweenWriters(t *testing.T, commits int, observe func(claimed bool), args ...string) []byte {
+	t.Helper()
+	key := claim.Key{Realm: realm, Namespace: j.ident[:1], Table: j.ident[1]}
+	first, err := j.writer.Acquire(t.Context(), key, claim.AcquireOptions{})
+	require.NoError(t, err)
+	before := j.metadataFiles(t)
+
+	wait := j.start(t, 0, args...)
+	require.Eventually(t, func() bool {
+		status, err := j.writer.Status(t.Context(), key)
+		return err == nil && len(status.Waiters) > 0
+	}, 2*time.Minute, 100*time.Millisecond, "compactor must queue for the claim")
+	require.Equal(t, before, j.metadataFiles(t))
+	observe(false)
+
+	second, err := j.writer.Acquire(t.Context(), key, claim.AcquireOptions{
+		OnWait: func(claim.Waiting) { assert.NoError(t, first.Release(t.Context())) },
+	})
+	require.NoError(t, err)
+	after := j.metadataFiles(t)
+	require.Equal(t, commits, slices.Index(after, before[0]), "commits under the claim")
+	observe(true)
+	require.NoError(t, second.Release(t.Context()))
+
+	output := wait()
+	require.Equal(t, after, j.metadataFiles(t))
+	return output
+}
+
+// metadataFiles returns the table's metadata files, newest first. Each commit adds one.
+func (j job) metadataFiles(t *testing.T) (files []string) {
+	t.Helper()
+	tbl, err := j.cat.LoadTable(t.Context(), j.ident)
+	require.NoError(t, err)
+	for entry := range tbl.Metadata().PreviousFiles() {
+		files = append(files, entry.MetadataFile)
+	}
+	files = append(files, tbl.MetadataLocation())
+	slices.Reverse(files)
+	return files
 }
 
 // writeConfig writes a configuration file and returns environment variables for its path and
@@ -164,13 +231,15 @@ func (s settings) writeConfig(t *testing.T, dir string) []string {
 		storage["s3"] = s3
 	}
 
-	claim := section{"mode": "advisory"}
+	claims := section{"mode": "bakery", "realm": realm}
 	if s.Postgres == "" {
-		claim = section{"mode": "file", "dir": t.TempDir(), "realm": "smoke"}
+		claims = section{"mode": "file", "dir": dir, "realm": realm}
 	}
 
+	claims["max_hold"] = "30m" // Even on a slow machine, compactor must not yield to the queued writer.
+
 	raw, err := yaml.Marshal(section{
-		"catalog": section{"type": "rest", "uri": s.CatalogURI, "warehouse": s.Warehouse}, "storage": storage, "claim": claim,
+		"catalog": section{"type": "rest", "uri": s.CatalogURI, "warehouse": s.Warehouse}, "storage": storage, "claim": claims,
 	})
 	require.NoError(t, err)
 	path := filepath.Join(dir, "compactor.yaml")
@@ -207,17 +276,23 @@ func (s settings) openCatalog(t *testing.T) *catalog.Catalog {
 // run runs compactor, checks its exit code and returns its standard output.
 func (j job) run(t *testing.T, want int, args ...string) []byte {
 	t.Helper()
+	return j.start(t, want, args...)()
+}
+
+// start is like run, but returns a function that waits for the result.
+func (j job) start(t *testing.T, want int, args ...string) (wait func() []byte) {
+	t.Helper()
 	t.Logf("compactor %s", strings.Join(args, " "))
 	cmd := exec.CommandContext(t.Context(), j.binary, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Env, cmd.Stdout, cmd.Stderr = j.env, &stdout, &stderr
+	require.NoError(t, cmd.Start())
 
-	var exit *exec.ExitError
-	if err := cmd.Run(); err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
+	return func() []byte {
+		err := cmd.Wait()
+		require.Equal(t, want, cmd.ProcessState.ExitCode(), "%v: %s%s", err, &stdout, &stderr)
+		return stdout.Bytes()
 	}
-	require.Equal(t, want, cmd.ProcessState.ExitCode(), "%s%s", &stdout, &stderr)
-	return stdout.Bytes()
 }
 
 // requireReport checks the compaction step's status and input file count in a JSON report.
@@ -286,15 +361,16 @@ func snapshotFiles(t *testing.T, tbl *table.Table, snapshot *table.Snapshot) (da
 	return data, deletes
 }
 
-func exists(t *testing.T, tbl *table.Table, path string) bool {
+func fileSystem(t *testing.T, tbl *table.Table) *store.FS {
 	t.Helper()
 	fio, err := tbl.FS(t.Context())
 	require.NoError(t, err)
-	f, err := fio.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false
-	}
+	return fio.(*store.FS)
+}
+
+func exists(t *testing.T, tbl *table.Table, path string) bool {
+	t.Helper()
+	found, err := fileSystem(t, tbl).Exists(path)
 	require.NoError(t, err)
-	require.NoError(t, f.Close())
-	return true
+	return found
 }
