@@ -196,7 +196,7 @@ var repairGuards = []guard{
 	{
 		name:        "a conversion is not committed as a replace",
 		file:        "internal/engine/convert_rebase.go",
-		snippet:     "Operation: conversionOperation(tbl)}",
+		snippet:     "Operation: deleteOperation(tbl)}",
 		replacement: "Operation: table.OpReplace}",
 		test:        "TestConvert_ReplacesEqualityDeletes",
 		pkg:         "internal/step/compact",
