@@ -103,7 +103,7 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 	repair := r.repairCommand(branch)
 	switch {
 	case f.Kind == LostDelete:
-		return "list the rows with DuckDB (" + f.rowQuery + "); " + r.acceptLostDeletes(branch)
+		return "list the rows with DuckDB: " + f.rowQuery + "; " + r.acceptLostDeletes(branch)
 	case f.Kind == WrongPartition:
 		return "remove the file from the table and insert its rows with a query engine" + r.orRollBack(branch)
 	case f.Kind == WrongIndex && f.reencodeFlags != "":
@@ -147,7 +147,7 @@ func (r *Report) fixOnBranch(f Finding, branch Ref, restore string) string {
 }
 
 func (r *Report) acceptLostDeletes(branch Ref) string {
-	return "delete their unwanted versions from the table, and then run " + r.repairCommand(branch) + " --accept-lost-deletes"
+	return "look up their keys in the table, delete the unwanted versions, check for new findings, and run " + r.repairCommand(branch) + " --accept-lost-deletes"
 }
 
 // removeLostFile returns the advice for a manifest, data or delete file that cannot be restored. It ends with a command.

@@ -150,12 +150,13 @@ func (s *lostDeleteSearch) selectSnapshots() {
 	s.rebases = map[int64]*table.Snapshot{}
 	resolved := map[int64]bool{}
 	ancestry := slices.Collect(history.Ancestry(s.tbl.Metadata(), s.tbl.CurrentSnapshot()))
-	for _, snap := range ancestry[:max(0, len(ancestry)-1)] { // The oldest has no parent to compare with.
+	for i, snap := range ancestry {
+		hasParent := i+1 < len(ancestry)
 		switch ids := history.ResolvedDeletes(snap); {
 		case len(ids) > 0:
 			maps.Copy(resolved, history.IDSet(ids))
 			s.rebases[snap.SequenceNumber] = snap
-		case snap.SequenceNumber > s.opts.After && !resolved[snap.SnapshotID] && mayLoseDeletes(snap):
+		case hasParent && snap.SequenceNumber > s.opts.After && !resolved[snap.SnapshotID] && mayLoseDeletes(snap):
 			s.writes[snap.SequenceNumber] = snap
 		}
 	}

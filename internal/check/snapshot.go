@@ -39,14 +39,15 @@ type walk struct {
 	previous        map[string]*manifestResult // by path
 	brokenManifests map[string]bool
 	verdicts        map[int64]Status
-	behindGap       map[int64]bool // see checkHistoryGap
+	behindGap       map[int64]bool      // see checkHistoryGap
+	lostDeletes     map[int64][]Finding // by head
 	totals          Totals
 }
 
 func newWalk(src *source, o Options) *walk {
 	return &walk{
 		src: src, opts: o, auditor: manifest.NewAuditor(src.files, src.info.tbl.Metadata()),
-		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, behindGap: map[int64]bool{},
+		brokenManifests: map[string]bool{}, verdicts: map[int64]Status{}, behindGap: map[int64]bool{}, lostDeletes: map[int64][]Finding{},
 	}
 }
 
@@ -115,12 +116,9 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 		}
 	}
 	if !w.opts.OnlyFiles && !w.opts.metadataOnly && statusOf(findings) == Intact { // Corruption can hide data files.
-		for _, f := range checkLostDeletes(ctx, w.src.info, list) {
-			findings = append(findings, f)
-			for _, e := range f.Entries {
-				w.brokenManifests[e.Manifest] = true
-			}
-		}
+		lost := checkLostDeletes(ctx, w.src.info, list)
+		w.lostDeletes[list.snapshot.SnapshotID] = lost
+		findings = append(findings, lost...)
 	}
 	if err := w.src.coverage.stopReason(); err != nil {
 		findings = append(findings, list.subject.unchecked(err))
@@ -165,7 +163,8 @@ func (w *walk) findIntact(ctx context.Context, head int64, retained map[int64]*t
 	}
 
 	candidates := slices.DeleteFunc(slices.Collect(history.CommittedAncestry(w.src.info.tbl.Metadata(), w.src.info.snapshots[head])), func(s *table.Snapshot) bool {
-		return retained[s.SnapshotID] == nil || w.verdicts[s.SnapshotID] == Broken
+		isLostIn := func(f Finding) bool { return f.Kind == LostDelete && f.Entries[0].Sequence <= s.SequenceNumber }
+		return retained[s.SnapshotID] == nil || w.verdicts[s.SnapshotID] == Broken || slices.ContainsFunc(w.lostDeletes[head], isLostIn)
 	})
 	for i, list := range w.src.readLists(ctx, candidates) {
 		w.opts.Progress("finding an intact snapshot", i, len(candidates))

@@ -71,8 +71,12 @@ func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 				return deletes, err
 			}
 			lost = err
+
+			// The last round queues after the deadline even if nobody waits, because this load may have been stale.
 			deadline := committedAt.Add(followPeriod(r.Table))
-			mayFollow = queuedAt.Before(deadline) && r.hold.awaitWriter(deadline)
+			if mayFollow = queuedAt.Before(deadline); mayFollow {
+				r.hold.awaitWriter(deadline)
+			}
 			return nil, nil
 		})
 		if err != nil {

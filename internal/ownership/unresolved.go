@@ -87,7 +87,7 @@ func (o *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 	name := tablename.Of(l.tbl)
 	return outcome.WithLimitation(outcome.LimitationUnregisteredCommit, fmt.Errorf("the catalog entry of %s may be stale: storage has the newer "+
 		"metadata file %s, so nothing is committed before the table's next write; if writers use another catalog or none, maintain the table there; "+
-		"if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped))
+		"if the catalog reads from a replica, wait for it; if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped))
 }
 
 // awaitCommit waits for as long as the commit of v may be in flight. It reports whether the catalog has left tbl.

@@ -49,10 +49,10 @@ func withoutIDs(rows []string, ids ...int) []string {
 	})
 }
 
-func findingsOf(f *steptest.Fixture) []check.Finding {
-	rep, err := check.Table(f.T.Context(), f.Load(), check.Options{AllSnapshots: true, Reload: func(context.Context) (*table.Table, error) { return f.Load(), nil }})
+func checkTable(f *steptest.Fixture) check.Report {
+	rep, err := check.Table(f.T.Context(), f.Load(), check.Options{AllSnapshots: true, FindIntact: true, Reload: func(context.Context) (*table.Table, error) { return f.Load(), nil }})
 	require.NoError(f.T, err)
-	return rep.Findings
+	return rep
 }
 
 func TestLateDeletes_WaitingWriterGoesFirst(t *testing.T) {
@@ -97,7 +97,7 @@ func TestLateDeletes_AreRebased(t *testing.T) {
 				require.Contains(t, strings.Join(rep.Notes, "\n"), "deleted them from the new files")
 				want := append(withoutIDs(rows, 3, 4, 7, 10, 16), "id=7;s=new;")
 				require.ElementsMatch(t, want, tabletest.Rows(t, f.Load()))
-				require.Empty(t, findingsOf(f))
+				require.Empty(t, checkTable(f).Findings)
 
 				f.RewriteAll()
 				require.ElementsMatch(t, want, tabletest.Rows(t, f.Load()))
@@ -120,7 +120,35 @@ func TestLateDeletes_JoinTheDeletionVector(t *testing.T) {
 		_, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 		require.Equal(t, withoutIDs(rows, 4, 9), tabletest.Rows(t, f.Load()))
-		require.Empty(t, findingsOf(f))
+		require.Empty(t, checkTable(f).Findings)
+	})
+}
+
+func TestLateDeletes_AreRebasedAfterAStaleLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, w, rows := newStaleFixture(t)
+		late := w.Delete(t, f.Load(), 4)
+		queueAfterCommit(f, func() { f.AfterRoundLoads(commitLater(f, late)) })
+
+		_, err := f.Apply(maintenance.CompactOptions{})
+		require.NoError(t, err)
+		require.Equal(t, withoutIDs(rows, 4), tabletest.Rows(t, f.Load()))
+	})
+}
+
+// The update reads the row before the rebase, and commits when no earlier snapshot is left.
+func TestLateDeletes_ReportsAnUpdateAfterExpiration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, w, _ := newStaleFixture(t)
+		statement := w.Delete(t, f.Load(), 4)
+		queueAfterCommit(f, func() { statement = w.Update(t, statement.Commit(t, f.Load()), 4, "new") })
+		f.RewriteAll()
+		_, err := f.Apply(maintenance.ExpireOptions{})
+		require.NoError(t, err)
+		require.Len(t, f.Load().Metadata().Snapshots(), 1)
+
+		statement.Commit(t, f.Load())
+		require.Len(t, checkTable(f).Findings, 1)
 	})
 }
 
@@ -155,7 +183,7 @@ func TestLateDeletes_ReportsUpdatedSurvivors(t *testing.T) {
 			_, err := f.Apply(maintenance.CompactOptions{})
 			if updates {
 				require.ErrorIs(t, err, outcome.ErrBroken)
-				require.Len(t, findingsOf(f), 1)
+				require.Len(t, checkTable(f).Findings, 1)
 				return
 			}
 			require.NoError(t, err)
@@ -185,8 +213,9 @@ func TestLostDelete_IsReportedUntilAccepted(t *testing.T) {
 	_, err := f.Apply(maintenance.ManifestsOptions{})
 	require.NoError(t, err)
 	w.Delete(t, f.Load(), 4).Commit(t, f.Load())
-	findings := findingsOf(f)
+	findings := checkTable(f).Findings
 	require.Len(t, findings, 1)
+	require.Equal(t, *broken.CurrentSnapshot().ParentSnapshotID, checkTable(f).Refs[0].NewestIntact.ID)
 	require.Contains(t, findings[0].Message, "deletes row 1 of")
 	require.Contains(t, findings[0].Fix, "compactor repair ns.events --accept-lost-deletes")
 
@@ -217,7 +246,7 @@ func TestLostDelete_OutlivesARunningStep(t *testing.T) {
 
 			_, err := f.Apply(step)
 			require.ErrorIs(t, err, outcome.ErrBroken, "%#v", step)
-			require.Len(t, findingsOf(f), 1)
+			require.Len(t, checkTable(f).Findings, 1)
 		})
 	}
 }

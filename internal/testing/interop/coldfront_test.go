@@ -95,7 +95,7 @@ func TestColdFront_LostDelete(t *testing.T) {
 		requireCode(6, "expire", "--older-than", "0s")
 
 		var ids []int
-		query := regexp.MustCompile(`DuckDB \((.*)\);`).FindStringSubmatch(requireCode(6, "check"))[1]
+		query := regexp.MustCompile(`DuckDB: ([^;]*);`).FindStringSubmatch(requireCode(6, "check"))[1]
 		require.NoError(t, python.eval(t, fmt.Sprintf("result = [row[0] for row in duck.execute(%q).fetchall()]", query), &ids))
 		require.Equal(t, []int{1}, ids)
 
