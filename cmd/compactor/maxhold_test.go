@@ -136,8 +136,9 @@ func TestMaxHold_BackoffYields(t *testing.T) {
 			require.Contains(t, r.stdout, "claim_yields")
 			require.Len(t, tabletest.Rows(t, f.load()), 6*2+1)
 			require.Len(t, f.load().Metadata().Snapshots(), 3)
-			require.Empty(t, r.step(t).Kept)
-			require.Contains(t, f.runOnTable("orphans", "--dry-run", "--older-than", "0s", "--"+riskFlag).stdout, "no orphans found")
+			kept := r.step(t).Kept
+			require.Equal(t, name == "catalog", len(kept) > 0, "the files of a throttled request are left to orphan removal")
+			require.Len(t, kept, f.runOnTable("orphans", "--dry-run", "--older-than", "0s", "--"+riskFlag).step(t).Orphans.Found)
 		})
 	}
 }

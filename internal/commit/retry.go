@@ -25,12 +25,19 @@ type retryBudget struct {
 	maxAttempts int
 	timeout     time.Duration
 
-	attempts     int
-	firstFailure time.Time // zero until an attempt has failed for another reason than a yield
+	attempts int
+	started  time.Time // of the timeout; zero until the first request or invalidated work
 }
 
 // reset records progress.
 func (b *retryBudget) reset() { *b = retryBudget{maxAttempts: b.maxAttempts, timeout: b.timeout} }
+
+// start starts the timeout, unless it is running.
+func (b *retryBudget) start() {
+	if b.started.IsZero() {
+		b.started = time.Now()
+	}
+}
 
 // spend counts an attempt that ended with cause, and returns the delay before the next attempt if that is allowed.
 // Delays are random, so that competing writers do not retry in lockstep.
@@ -44,10 +51,8 @@ func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
 	if errors.Is(cause, ErrYielded) {
 		return delay, b.attempts < b.maxAttempts
 	}
-	if b.firstFailure.IsZero() {
-		b.firstFailure = time.Now()
-	}
-	elapsed := time.Since(b.firstFailure)
+	b.start()
+	elapsed := time.Since(b.started)
 
 	// Waiting for as long as the failures have lasted doubles the delay each time.
 	if response, ok := errors.AsType[*catalog.CommitError](cause); ok && response.Throttled() {

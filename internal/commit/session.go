@@ -59,7 +59,7 @@ type Config struct {
 	BeforeRound func() error
 
 	MaxAttempts    int           // without progress; 0 means 100
-	RetryTimeout   time.Duration // for those attempts, from the first failure; 0 means DefaultRetryTimeout
+	RetryTimeout   time.Duration // for those attempts, from the first request or failure; 0 means DefaultRetryTimeout
 	ResolveTimeout time.Duration // for determining an outcome, and for a stale catalog; 0 means DefaultResolveTimeout
 
 	Ownership ownership.Options // its catalog and log are those above

@@ -95,6 +95,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 	}
 
 	r := t.round
+	t.session.retries.start()
 	req, v, err := t.send(ctx)
 	if errors.Is(err, ErrYielded) {
 		return err
