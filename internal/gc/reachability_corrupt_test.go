@@ -60,6 +60,8 @@ func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 						tbl = tabletest.DeleteWhere(t, tbl, iceberg.EqualTo(iceberg.Reference("id"), id))
 					}
 				}
+				_, err := f.Apply(maintenance.ExpireOptions{}) // With their history, the deletes would count as lost instead.
+				require.NoError(t, err)
 				for _, path := range tabletest.Files(t, tbl) {
 					corruptPath(f, path, at)
 				}
