@@ -30,6 +30,13 @@ func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) err
 	return ownership.NewChecker(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
 }
 
+// LoadBeforeRepoint is like ReloadMain for a session that began with the target of Repoint. The catalog's version
+// may precede that target without being stale.
+func (s *Session) LoadBeforeRepoint(ctx context.Context) (*table.Table, error) {
+	s.newest = version{}
+	return s.ReloadMain(ctx)
+}
+
 // Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does
 // not load the table. No file is written or deleted, so a crash leaves either location.
 //

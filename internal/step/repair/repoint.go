@@ -103,7 +103,7 @@ func describeLoss(s *commit.Session, target *table.Table, lost check.Finding, re
 
 // compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
 func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
-	current, err := s.ReloadMain(ctx) // It rejects a table with another UUID.
+	current, err := s.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
 	if err != nil {
 		return fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)
 	}
