@@ -70,7 +70,7 @@ var commitGuards = []guard{
 		file:        "internal/commit/resolve.go",
 		snippet:     "case applied:",
 		replacement: "case applied && false:",
-		test:        "TestSteps_FaultAtEveryCall/compact:",
+		test:        "TestCommit_RejectionOfDuplicateRequest",
 	},
 	{
 		name:        "new files are deleted only if the commit definitely failed",
