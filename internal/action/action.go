@@ -88,9 +88,8 @@ func streamMaxAge(p config.Policy) time.Duration {
 }
 
 // deleteOptions returns the settings that expiration and orphan removal share.
-func deleteOptions(t runner.Target, locations []string, useTrash bool) gc.DeleteOptions {
+func deleteOptions(t runner.Target, useTrash bool) gc.DeleteOptions {
 	o := gc.DeleteOptions{
-		Locations:              locations,
 		FallbackGracePeriod:    time.Duration(t.Policy.Orphans.GracePeriod),
 		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
 		Budget:                 t.Runner.Deletes,

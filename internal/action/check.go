@@ -92,6 +92,7 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
+	ctx = r.WithLocations(ctx, ident)
 	o.Memory = r.Budget.Memory - runner.BaseMemory
 	o.Progress = task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }

@@ -15,7 +15,7 @@ import (
 // the typical need, so that the cleanup stays well below the memory limit.
 const bytesPerCleanupCandidate = 192
 
-// Expire returns the step that expires snapshots. Of request, it uses Cutoff, SnapshotIDs and Cleanup.Locations.
+// Expire returns the step that expires snapshots. Of request, it uses Cutoff, SnapshotIDs and Locations.
 func Expire(request expire.Options) runner.Step {
 	return runner.Step{
 		Name:        result.StepExpire,
@@ -46,8 +46,9 @@ func expireOptions(t runner.Target, request expire.Options) expire.Options {
 	o := retention(t.Policy)
 	o.Cutoff = request.Cutoff
 	o.SnapshotIDs = request.SnapshotIDs
+	o.Locations = request.Locations
 	o.CleanExpiredMetadata = p.CleanExpiredMetadata
-	o.Cleanup.DeleteOptions = deleteOptions(t, append(p.LocationList(), request.Cleanup.Locations...), p.UseTrash)
+	o.Cleanup.DeleteOptions = deleteOptions(t, p.UseTrash)
 	o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly

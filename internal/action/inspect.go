@@ -149,6 +149,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
 	defer task.Done()
 
+	ctx = tgt.Runner.WithLocations(ctx, tgt.Table.Identifier())
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
 	if runner.LacksBranch(err) {
 		return inspect.Health{}, err
@@ -192,7 +193,7 @@ func Health(ctx context.Context, t runner.Target) (inspect.Health, error) {
 	p := t.Policy
 	forecast := forecastExpiration(t, t.Runner.Budget.Now())
 	return inspect.Table(ctx, view.Table, inspect.Options{
-		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams, BlockedBy: forecast.BlockedBy, Locations: p.Expire.LocationList(),
+		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams, BlockedBy: forecast.BlockedBy,
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.Runner.Budget.Now(),
 		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,

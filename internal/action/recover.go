@@ -87,7 +87,6 @@ func Restore(request restore.Options) runner.Step {
 		Recovers: true,
 		Run: func(ctx context.Context, t runner.Target) (result.Step, error) {
 			o := request
-			o.Locations = append(t.Policy.Expire.LocationList(), o.Locations...)
 			o.DryRun = t.DryRun
 			rep, err := restore.Run(ctx, commitConfig(t), t.Table, o)
 			return explained(t, rep, err)

@@ -106,7 +106,10 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	}
 
 	tbl := loaded.table
-	files := &fileIOFactory{catalog: c, ident: ident, sem: semaphore.NewWeighted(1), allowLocal: c.isOnThisMachine(ctx, tbl)}
+	files := &fileIOFactory{
+		catalog: c, ident: ident, sem: semaphore.NewWeighted(1),
+		allowLocal: c.isOnThisMachine(ctx, tbl), ownDirs: c.ownDirs(tbl, loaded.storageConfig),
+	}
 	files.adopt(loaded)
 	tbl = table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c)
 	if !c.IsMetastore() {

@@ -19,7 +19,8 @@ import (
 type fileIOFactory struct {
 	catalog    *Catalog
 	ident      table.Identifier
-	allowLocal bool // whether the table may refer to local files
+	allowLocal bool     // whether the table may refer to local files
+	ownDirs    []string // see Catalog.ownDirs
 
 	sem    *semaphore.Weighted              // a cancelable mutex that guards the fields below
 	loaded loadedTable                      // source of the current properties and credentials
@@ -48,7 +49,7 @@ func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	if !f.allowLocal {
 		files = files.WithoutLocalFiles()
 	}
-	return files, nil
+	return files.WithScope(append(Locations(ctx), f.ownDirs...)...), nil
 }
 
 // renew reloads the table and returns the FileIO properties for a prefix.

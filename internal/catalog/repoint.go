@@ -35,9 +35,9 @@ func (c *Catalog) PreviousMetadataLocation(ctx context.Context, ident table.Iden
 	return c.backend.PreviousMetadataLocation(ctx, ident)
 }
 
-// Files returns the storage of a table whose entry points to location, without loading the table.
+// Files returns the storage of a table whose entry points to location, without loading the table. Its scope is empty.
 func (c *Catalog) Files(ctx context.Context, location string) *store.FS {
-	return c.backend.Files(ctx, location)
+	return c.backend.Files(ctx, location).WithScope()
 }
 
 // LoadVersion returns a table as it would be if its entry pointed to the metadata file at location.
@@ -50,7 +50,11 @@ func (c *Catalog) LoadVersion(ctx context.Context, ident table.Identifier, locat
 	if err != nil {
 		return nil, fmt.Errorf("load a version of table %s: %w", tablename.String(ident), err)
 	}
-	return table.New(ident, meta, location, func(ctx context.Context) (icebergio.IO, error) { return c.Files(ctx, current), nil }, c), nil
+
+	ownDirs := c.ownDirs(table.New(ident, meta, location, nil, nil), nil)
+	return table.New(ident, meta, location, func(ctx context.Context) (icebergio.IO, error) {
+		return c.Files(ctx, current).WithScope(append(Locations(ctx), ownDirs...)...), nil
+	}, c), nil
 }
 
 // CheckRepoint returns the error with which the catalog would reject a Repoint, as far as it can tell. It changes nothing.

@@ -159,7 +159,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		BehindGap:        behindGap,
 		canRepoint:       o.CanRepoint,
 	}
-	rep.findCopies(ctx, src.files, trash.New(src.files, tbl, nil), o)
+	rep.findCopies(ctx, src.files, trash.New(src.files, tbl), o)
 	rep.Unreadable = unreadableSnapshots(found, rep.Findings, selected, retained)
 	rep.Checked.FilesRead = contents.files.Load()
 	rep.Checked.BytesRead = contents.bytes.Load()

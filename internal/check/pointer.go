@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/ownership"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // maxUnknownVersions is how many metadata files outside the table's history are read.
@@ -51,7 +52,7 @@ func listMetadata(ctx context.Context, src *source) (out metadataListing) {
 	}
 
 	dir, _ := path.Split(current)
-	for _, root := range outermost(dir, src.info.tbl.Properties()[table.WriteMetadataPathKey]) {
+	for _, root := range tablepath.Outermost(dir, src.info.tbl.Properties()[table.WriteMetadataPathKey]) {
 		for o, err := range src.files.List(ctx, root) {
 			switch {
 			case store.CannotList(err):

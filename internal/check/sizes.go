@@ -2,7 +2,6 @@ package check
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync"
 
@@ -11,6 +10,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 const (
@@ -52,19 +52,8 @@ func newSizeIndex(tbl *table.Table, files *store.FS, memory int64) *sizeIndex {
 	props := tbl.Properties()
 	return &sizeIndex{
 		files: files, capacity: int(memory / memoryPerIndexedFile), seen: map[sizedFile]struct{}{},
-		roots: outermost(tbl.Location(), props[table.WriteDataPathKey], props[table.WriteMetadataPathKey]),
+		roots: tablepath.Outermost(tbl.Location(), props[table.WriteDataPathKey], props[table.WriteMetadataPathKey]),
 	}
-}
-
-// outermost returns the nonempty directories that are not inside another one.
-func outermost(dirs ...string) (out []string) {
-	for _, dir := range slices.Sorted(slices.Values(dirs)) {
-		dir = strings.TrimRight(dir, "/")
-		if dir != "" && !slices.ContainsFunc(out, func(outer string) bool { return strings.HasPrefix(dir+"/", outer+"/") }) {
-			out = append(out, dir)
-		}
-	}
-	return out
 }
 
 // list lists the table's directories, at most once, if that pays off for the wanted number of files.

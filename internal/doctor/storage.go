@@ -62,7 +62,7 @@ func (d *doctor) resolveLocation(ctx context.Context) (string, *store.FS) {
 	if d.table != nil {
 		files, err := tableio.Open(ctx, d.table)
 		if err == nil {
-			return d.table.Location(), files
+			return d.table.Location(), files.WithoutScope() // The probe deletes only its own object.
 		}
 		d.fail(componentStore, "access", errors.Join(err, fmt.Errorf("cannot access %s", d.table.Location())), "check the storage settings and the credentials that the catalog vends")
 	}

@@ -3,6 +3,7 @@ package gc
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"time"
@@ -47,10 +48,11 @@ type Cleanup struct {
 	opts  CleanupOptions
 	log   zerolog.Logger
 
-	intent    *release   // recorded, but not yet confirmed
-	due       []*release // for the next sweep
-	obsolete  []*release // to be removed from the record
-	recordErr error      // of the latest update of the record
+	intent    *release        // recorded, but not yet confirmed
+	due       []*release      // for the next sweep
+	obsolete  []*release      // to be removed from the record
+	outside   map[string]bool // the recorded files that wait for the operator's permission
+	recordErr error           // of the latest update of the record
 
 	verdict   ownership.Verdict
 	guests    []ownership.Guest
@@ -63,7 +65,7 @@ type Cleanup struct {
 
 // NewCleanup returns a Cleanup for the table that owner checks.
 func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) *Cleanup {
-	return &Cleanup{owner: owner, opts: o, log: log}
+	return &Cleanup{owner: owner, opts: o, log: log, outside: map[string]bool{}}
 }
 
 // Notes explains why files are kept, or go to the trash although the options do not ask for it.
@@ -83,6 +85,9 @@ func (c *Cleanup) Unfinished() (snapshots []table.Snapshot) {
 	return snapshots
 }
 
+// IsPending reports whether the next Sweep has work.
+func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
+
 // Resume reads the record, and adds the releases that are due to Unfinished. It only reads. Without a record, it
 // sends one request. isExpiring says whether the step will expire more snapshots, and so sweep in any case.
 // If the record cannot be read, Notes says so, because leftover files are harmless.
@@ -100,6 +105,12 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 
 	for _, r := range releases {
 		if r.TableUUID != catalog.IdentityOf(tbl).UUID() {
+			continue
+		}
+		if len(r.Outside) > 0 && !slices.ContainsFunc(r.Outside, func(path string) bool { return files.CheckScope(path) == nil }) {
+			for _, path := range r.Outside {
+				c.outside[path] = true
+			}
 			continue
 		}
 		if time.Now().Before(r.HeldUntil) {
@@ -138,6 +149,10 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 
 	resumed := c.due
 	c.due = nil
+	if err := dropReferenced(ctx, current, resumed); err != nil {
+		c.noteUnresumed(err)
+		return nil
+	}
 	for _, r := range resumed {
 		switch isValid, err := r.isValid(ctx, current, retained); {
 		case err != nil:
@@ -160,6 +175,9 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 	}
 	deletes := !c.opts.isForbidden(files)
 	if c.verdict, err = c.owner.Check(ctx, tbl, ownership.Request{Commits: commits, Deletes: deletes}); err != nil || !deletes {
+		return err
+	}
+	if err := checkLocation(ctx, files, tbl); err != nil {
 		return err
 	}
 
@@ -190,6 +208,7 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 		}
 		c.predicted = s.scan
 		err = s.list(ctx, &files)
+		c.adviseOutside(ctx, s)
 		return files, err
 	}
 
@@ -301,7 +320,10 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	}
 
 	// Delete. An incomplete sweep stays in the record, from which the next run resumes it.
-	if isComplete, err := s.execute(ctx, c.trash, &c.swept); !isComplete {
+	isComplete, err := s.execute(ctx, c.trash, &c.swept)
+	c.adviseOutside(ctx, s)
+	c.recordOutside(ctx, s)
+	if !isComplete {
 		return err
 	}
 
@@ -316,6 +338,31 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	}
 	c.save(ctx, current, ready...)
 	return nil
+}
+
+// adviseOutside notes how to delete the files that a sweep has found out of scope.
+func (c *Cleanup) adviseOutside(ctx context.Context, s *sweep) {
+	if slices.Sort(s.outside); len(s.outside) > 0 {
+		c.note(locationsAdvice(ctx, s.current, dirsOf(s.current, s.outside)))
+	}
+}
+
+// recordOutside remembers those files, because no manifest leads to them once the operator follows the advice.
+func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
+	r := &release{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
+	for _, path := range s.outside {
+		switch {
+		case c.outside[path]:
+		case len(c.outside) >= maxOutsideFiles:
+			c.note("too many kept files to record; only orphan removal with --location can find the others")
+		default:
+			c.outside[path] = true
+			r.Outside = append(r.Outside, path)
+		}
+	}
+	if len(r.Outside) > 0 {
+		c.save(ctx, s.current, r)
+	}
 }
 
 // Close removes the finished and abandoned releases from the record, even if ctx is done. A dry run must not call it.
@@ -362,7 +409,7 @@ func (c *Cleanup) splitHeld(ctx context.Context, tbl *table.Table, releases []*r
 		return ready, nil, nil
 	}
 
-	c.trash = cmp.Or(c.trash, trash.New(files, tbl, c.opts.Locations))
+	c.trash = cmp.Or(c.trash, trash.New(files, tbl))
 	if canList, err := c.trash.CanList(ctx); canList || err != nil {
 		return releases, nil, err
 	}

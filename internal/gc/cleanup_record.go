@@ -16,10 +16,12 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/records"
-	"compactor/internal/store/local"
 	"compactor/internal/tableio"
 	"compactor/internal/tablepath"
 )
+
+// maxOutsideFiles limits the files out of scope that the record lists, to about 4 MiB.
+const maxOutsideFiles = 25_000
 
 // release is an entry of the cleanup record: the snapshots that one of compactor's commits removes, with the
 // intent to delete their files. It is written before the commit, confirmed after it, and removed after the sweep.
@@ -34,6 +36,8 @@ type release struct {
 	// Boundary holds the first and last snapshots of each stretch of history that the commit retains. It does not
 	// release their files, even if an expiration that keeps its files removes them before the sweep.
 	Boundary []recordedSnapshot `json:"boundary,omitempty"`
+	// Outside takes the place of the snapshots after a sweep. It lists their dead files that were out of scope.
+	Outside []string `json:"outside,omitempty"`
 
 	// UnconfirmedOn is the metadata file that the commit builds on, until it is known to have applied and lost no ref.
 	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
@@ -143,9 +147,27 @@ func updateReleases(ctx context.Context, tbl *table.Table, stored, removed []*re
 	}
 }
 
+// dropReferenced takes the files that the table references out of the releases' Outside lists.
+func dropReferenced(ctx context.Context, current *table.Table, releases []*release) error {
+	if !slices.ContainsFunc(releases, func(r *release) bool { return len(r.Outside) > 0 }) {
+		return nil
+	}
+	refs := newReferences(nil)
+	if err := refs.load(ctx, current); err != nil {
+		return err
+	}
+	for _, r := range releases {
+		r.Outside = slices.DeleteFunc(r.Outside, refs.contains)
+	}
+	return nil
+}
+
 // isValid reports whether a recorded release can be swept. It is false for good if the commit did not apply, has
 // lost a ref, or if the release names corrupt manifests or live files. retained are all snapshots of current.
 func (r *release) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
+	if len(r.Snapshots)+len(r.Statistics) == 0 {
+		return len(r.Outside) > 0, nil
+	}
 	if len(r.Snapshots) == 0 || r.hasAny(history.IDs(retained)) {
 		return false, nil
 	}
@@ -160,20 +182,12 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 		return false, err
 	}
 
-	// A symbolic link would give a live file a second path, which nothing references.
-	var isForged atomic.Bool
-	rejectLink := func(path string, _ bool) {
-		if local.CheckNoSymlinks(current.Location(), path) != nil {
-			isForged.Store(true)
-		}
-	}
-
 	// Collect what the record presents as statistics files, manifest lists and manifests.
 	r.Statistics = slices.DeleteFunc(r.Statistics, func(path string) bool { return !hasIcebergExtension(path) })
 	named := newReferences(nil)
 	reader := manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}
 	snapshots := history.Without(tableSnapshots(slices.Concat(r.Snapshots, r.Boundary)), history.IDs(retained))
-	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, rejectLink); {
+	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, func(string, bool) {}); {
 	case errors.Is(err, manifest.ErrCorrupt):
 		return false, nil
 	case err != nil:
@@ -181,10 +195,10 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 	}
 	for _, path := range r.Statistics {
 		named.markVisited(path)
-		rejectLink(path, false)
 	}
 
 	// A sweep compares these files only with the table's metadata, so none of them may be a live data or delete file.
+	var isForged atomic.Bool
 	err = visitEntries(ctx, manifest.Reader{Storage: files}.PathsOnly(), retained, func(e iceberg.ManifestEntry) {
 		if named.visited[tablepath.Parse(e.DataFile().FilePath()).Hash()] {
 			isForged.Store(true)

@@ -20,8 +20,6 @@ import (
 
 // DeleteOptions configures the deletion of dead files.
 type DeleteOptions struct {
-	// Locations are directories, in addition to the table's own, in which files may be deleted.
-	Locations []string
 	// GracePeriod is how long dead files stay in the Trash. Zero deletes them at once.
 	GracePeriod time.Duration
 	// FallbackGracePeriod applies instead of a zero GracePeriod where the trash is needed anyway. Zero means
@@ -73,7 +71,7 @@ func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) er
 
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil {
-		_, err = files.DeleteFiles(ctx, paths)
+		_, err = files.WithoutScope().DeleteFiles(ctx, paths)
 	}
 	return err
 }

@@ -49,7 +49,8 @@ func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *tabl
 
 	// The log is untrusted input: only this table's metadata, in its own directories, is deleted.
 	dropped := slices.DeleteFunc(history.MetadataLog(base.Metadata()), func(location string) bool {
-		return logged[ownership.VersionKey(location)] || !metadatafile.IsName(location) || !tablepath.InMetadataDir(base, location)
+		return logged[ownership.VersionKey(location)] || !metadatafile.IsName(location) || !tablepath.InMetadataDir(base, location) ||
+			files.CheckScope(location) != nil
 	})
 	if len(dropped) == 0 {
 		return nil

@@ -36,6 +36,7 @@ const candidateMemoryDivisor = 4
 type OrphanOptions struct {
 	DeleteOptions
 
+	Locations          []string
 	OlderThan          time.Duration
 	Cutoff             time.Time
 	MaxRatio           float64
@@ -147,13 +148,16 @@ func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 			"(requested age: %s): %w", MinOrphanAge, s.opts.OlderThan, outcome.ErrSkipped)
 	}
 	files, err := tableio.Open(ctx, tbl)
-	if err == nil && s.opts.isForbidden(files) {
+	if err != nil {
+		return err
+	}
+	if s.opts.isForbidden(files) {
 		return outcome.WithLimitation(outcome.LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
 			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", outcome.ErrSkipped))
 	}
 	s.tbl = tbl
 	s.storage = files
-	return err
+	return checkLocation(ctx, files, tbl)
 }
 
 // Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,
@@ -233,7 +237,7 @@ func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 	if err != nil {
 		return nil, err
 	}
-	s.trash = trash.New(s.storage, tbl, s.opts.Locations)
+	s.trash = trash.New(s.storage, tbl)
 	s.rep.Roots = roots
 
 	if s.refs, s.tbl, err = loadReferences(ctx, s.owner, tbl, roots); err != nil {

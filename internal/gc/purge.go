@@ -36,12 +36,12 @@ type PurgeOptions struct {
 // its directories, references stays in the trash, and the error then wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
-	if mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files); !mayPurge {
+	if mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files) && files.CheckScope(tbl.Location()) == nil; !mayPurge {
 		return result.Purge{}, err
 	}
 
 	users := &trashUsers{owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun}
-	purged, err := trash.New(files, tbl, o.Locations).Purge(ctx, trash.PurgeOptions{
+	purged, err := trash.New(files, tbl).Purge(ctx, trash.PurgeOptions{
 		All: o.All, GracePeriod: o.trashPeriod(), DryRun: o.DryRun, Budget: o.Budget,
 		IsReferenced: func(path string) (bool, error) {
 			if o.DryRun && o.MetadataOnly {

@@ -53,12 +53,10 @@ var errDeletesFailed = errors.New("some files could not be deleted")
 // after the commit, according to both the catalog's response and the metadata file.
 //
 //   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
-//     entry or a statistics file.
+//     entry or a statistics file, or an earlier sweep has found that (release.Outside).
 //   - No snapshot that the expiration retained, and that someone else has since expired, references it.
-//   - The file is in a directory of the table or a directory given by the operator (tablepath.TableDirs). A
-//     corrupt or malicious table could reference anyone's files elsewhere.
+//   - The file is in the table's scope (store.FS.WithScope).
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
-//   - It is not in the data or metadata directory of another table (ownership.ForeignDirs).
 //   - No table of the catalog that writes to the same location references it.
 //   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
 //   - No snapshot of the table references the file, and it is not a current or logged metadata file.
@@ -78,20 +76,20 @@ type sweep struct {
 	gracePeriod time.Duration // 0 deletes files at once
 	expired     []table.Snapshot
 	statistics  []string         // files of the expired snapshots
+	recorded    []string         // see release.Outside
 	current     *table.Table     // loaded after the commit
 	retained    []table.Snapshot // snapshots of current
 	scan        *reachability
 
-	ownDirs    []tablepath.Path // directories in which files may be deleted
-	unreleased protectedFiles   // see release.Boundary
-	unresolved []string         // metadata files that another catalog may use
-	protected  protectedFiles   // referenced by an unresolved version
-	foreign    *ownership.ForeignDirs
+	unreleased protectedFiles // see release.Boundary
+	unresolved []string       // metadata files that another catalog may use
+	protected  protectedFiles // referenced by an unresolved version
 	guests     *guestFiles
 
 	isResumed         bool // an earlier run may have deleted some of the files
 	lookups           int  // how many requests measure may still send
 	hasKeptUnresolved bool
+	outside           []string // the first dead files that are out of scope
 }
 
 // stage is the kind of the files in a batch, in the order of their deletion.
@@ -119,7 +117,6 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	}
 	s := &sweep{
 		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
-		ownDirs: tablepath.TableDirs(current, c.opts.Locations), foreign: c.owner.ForeignDirs(storage, current, c.opts.Locations),
 		guests: newGuestFiles(c.guests), note: c.note,
 	}
 
@@ -131,6 +128,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		s.expired = append(s.expired, tableSnapshots(r.Snapshots)...)
 		s.isResumed = s.isResumed || r.isResumed
 		s.statistics = append(s.statistics, r.Statistics...)
+		s.recorded = append(s.recorded, r.Outside...)
 		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
@@ -186,7 +184,7 @@ func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.Fil
 	if err == nil && d.hasFailed {
 		err = errDeletesFailed
 	}
-	return complete && err == nil, err
+	return complete && passComplete && err == nil, err
 }
 
 // list counts the files and lists the first of them. The debug log has the others.
@@ -266,6 +264,10 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 			return yield(batch{stage, unreferencedPaths(paths, s.scan.referenced), sizes}, nil)
 		}
 
+		if !yieldUnreferenced(stageContent, s.recorded, fileSizes{}) {
+			return
+		}
+
 		// Each pass reads all retained manifests. Only very large expirations need several passes.
 		for pass := range manifest.BatchesBySize(s.scan.expiredManifests, cmp.Or(s.opts.Batch, defaultSweepBatch), liveEntries) {
 			content, err := s.scan.unreachableContent(ctx, s.storage, pass)
@@ -301,8 +303,11 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 // filterOwned returns the paths that may be deleted, and reports the other paths.
 func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
-		switch isInside := tablepath.Parse(p).IsConfinedTo(s.ownDirs) && !s.foreign.Contains(p); {
-		case !isInside:
+		switch {
+		case s.storage.CheckScope(p) != nil:
+			if len(s.outside) <= maxOutsideFiles && !s.unreleased.contains(p) {
+				s.outside = append(s.outside, p)
+			}
 			files.Outside++
 			if len(files.OutsidePaths) < maxOutside {
 				files.OutsidePaths = append(files.OutsidePaths, p)

@@ -49,8 +49,7 @@ type Options struct {
 	Memory int64
 	// Expiring has the IDs of the snapshots that can expire, and ForStreams those that only streaming writers keep.
 	Expiring, ForStreams map[int64]bool
-	BlockedBy            string   // the setting that keeps expiration from deleting files, if any
-	Locations            []string // further directories in which expiration may delete files
+	BlockedBy            string // the setting that keeps expiration from deleting files, if any
 }
 
 const (

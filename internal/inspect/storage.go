@@ -17,7 +17,6 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
 	"compactor/internal/trash"
 )
 
@@ -146,21 +145,19 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 	t.puffins = map[uint64]bool{}
 	t.written = map[int64]int64{}
 	t.limit = int(o.Memory / memoryPerHeldFile)
-	ownDirs := tablepath.TableDirs(tbl, o.Locations)
-	t.isOwn = func(path string) bool { return tablepath.Parse(path).IsConfinedTo(ownDirs) }
 	seen := map[string]bool{}
 	for _, m := range current {
 		seen[m.FilePath()] = true
 		t.live += m.Length()
 	}
-	reader, err := manifest.NewReader(ctx, tbl)
+	files, err := tableio.Open(ctx, tbl)
 	if t.err = err; err != nil {
 		return
 	}
+	t.isOwn = func(path string) bool { return files.CheckScope(path) == nil }
 
 	// An expiration may be deleting these files.
-	reader = reader.PathsOnly()
-	reader.IgnoreMissing = true
+	reader := manifest.Reader{Storage: files, IgnoreMissing: true}.PathsOnly()
 	statistics := history.StatisticsFiles(tbl.Metadata())
 	for holder, snapshots := range t.groupSnapshots(tbl, o) {
 		ids := history.IDSet(history.IDs(snapshots))
@@ -288,7 +285,7 @@ func measureTrash(ctx context.Context, tbl *table.Table) (bytes int64, _ error) 
 	if err != nil {
 		return 0, err
 	}
-	for f, err := range trash.New(files, tbl, nil).Files(ctx) {
+	for f, err := range trash.New(files, tbl).Files(ctx) {
 		if store.CannotList(err) {
 			break
 		}

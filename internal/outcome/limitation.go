@@ -21,8 +21,9 @@ const (
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
 
-	LimitationUnregisteredCommit Limitation = "unregistered-commit" // storage has one commit that the catalog lacks
-	LimitationSharedLocation     Limitation = "shared-location"     // another table stores its own files in the location
+	LimitationUnregisteredCommit  Limitation = "unregistered-commit"  // storage has one commit that the catalog lacks
+	LimitationSharedLocation      Limitation = "shared-location"      // another table stores its own files in the location
+	LimitationUnconfirmedLocation Limitation = "unconfirmed-location" // the metadata file is not in the location's metadata directory
 )
 
 // Limitations returns every Limitation.
@@ -30,7 +31,7 @@ func Limitations() []Limitation {
 	return []Limitation{
 		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
-		LimitationExternal, LimitationStagingBranch, LimitationUnregisteredCommit, LimitationSharedLocation,
+		LimitationExternal, LimitationStagingBranch, LimitationUnregisteredCommit, LimitationSharedLocation, LimitationUnconfirmedLocation,
 	}
 }
 

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"compactor/internal/store"
-	"compactor/internal/store/local"
 )
 
 // Name identifies a record of a table.
@@ -48,14 +47,13 @@ func Dir(location string) string { return strings.TrimRight(location, "/") + "/_
 
 // Record is one record of one table, which need not exist.
 type Record struct {
-	files    *store.FS
-	location string // of the table
-	path     string
+	files *store.FS
+	path  string
 }
 
 // Open returns a record of the table at location. It sends no request.
 func Open(files *store.FS, location string, name Name) Record {
-	return Record{files: files, location: location, path: Dir(location) + "/" + string(name)}
+	return Record{files: files, path: Dir(location) + "/" + string(name)}
 }
 
 // Path returns the location of the record.
@@ -100,7 +98,7 @@ func (r Record) Write(ctx context.Context, value any) error {
 func (r Record) Touch(ctx context.Context) error { return r.write(ctx, nil) }
 
 func (r Record) write(ctx context.Context, data []byte) error {
-	if err := local.CheckNoSymlinks(r.location, r.path); err != nil {
+	if err := r.files.CheckScope(r.path); err != nil {
 		return err
 	}
 	return r.files.WithContext(ctx).WriteFile(r.path, data)
@@ -114,8 +112,5 @@ func (r Record) ModTime(ctx context.Context) (time.Time, error) {
 
 // Remove deletes the record if it exists.
 func (r Record) Remove(ctx context.Context) error {
-	if err := local.CheckNoSymlinks(r.location, r.path); err != nil {
-		return err
-	}
 	return r.files.WithContext(ctx).Remove(r.path)
 }

@@ -94,7 +94,7 @@ func outsideClause(f result.FileSweep) string {
 	if f.Outside == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; kept %s outside the table's directories, such as %s (expire.locations, --location)", textfmt.Count(f.Outside, "file"), f.OutsidePaths[0])
+	return fmt.Sprintf("; kept %s outside the table's directory and expire.locations, such as %s", textfmt.Count(f.Outside, "file"), f.OutsidePaths[0])
 }
 
 // expireNotes returns the clauses about what an expiration kept, however it ended. e may be nil.

@@ -34,6 +34,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		errs = append(errs, err)
 	}
 
+	ctx = r.WithLocations(ctx, ident)
 	var tgt, stepTarget Target
 	var tableHint hint
 	for _, st := range j.Steps {

@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
@@ -68,6 +69,11 @@ func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, locati
 	r.Index.Add(t.Table)
 	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())
 	return t, nil
+}
+
+// WithLocations returns a context in which a table's scope includes its expire.locations, which no property can set.
+func (r *Runner) WithLocations(ctx context.Context, ident table.Identifier) context.Context {
+	return catalog.WithLocations(ctx, r.Config.PolicyFor(policyName(ident), nil).Expire.LocationList())
 }
 
 // policyName returns namespace.table, unquoted, as the globs of policies match it.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -40,7 +41,7 @@ func (f *FS) Copy(c Copy) error {
 		return PathError("copy", c.From, errDifferentStores)
 	}
 	b, err := f.backend("copy", c.From)
-	if err != nil {
+	if err = cmp.Or(err, f.CheckScope(c.From), f.CheckScope(c.To)); err != nil {
 		return err
 	}
 

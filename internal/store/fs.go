@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,8 +22,9 @@ type FS struct {
 	backends  Backends
 	transfers *semaphore.Weighted // see transfer
 
-	denyLocal bool   // see WithoutLocalFiles
-	readLimit *int64 // see WithReadLimit
+	denyLocal bool     // see WithoutLocalFiles
+	readLimit *int64   // see WithReadLimit
+	scope     []string // see WithScope; nil permits everything
 }
 
 var (
@@ -209,12 +211,8 @@ func (f *FS) WriteFile(name string, p []byte) error {
 
 // Remove deletes an object. It is idempotent: a missing object is not an error.
 func (f *FS) Remove(name string) error {
-	b, err := f.backend("remove", name)
-	if err != nil {
-		return err
-	}
-	if failed := b.Delete(f.ctx, []string{name}); len(failed) > 0 {
-		return PathError("remove", name, failed[0].Err)
+	if failed := f.TryDelete(f.ctx, []string{name}); len(failed) > 0 {
+		return failed[0].Err
 	}
 	return nil
 }
@@ -234,6 +232,10 @@ func (f *FS) DeleteFiles(ctx context.Context, paths []string) ([]string, error) 
 	errByPath := map[string]error{}
 	groups := map[[2]string][]string{}
 	for _, p := range paths {
+		if err := f.CheckScope(p); err != nil {
+			errByPath[p] = err
+			continue
+		}
 		key := [2]string{f.prefixOf(p), SchemeOf(p)}
 		groups[key] = append(groups[key], p)
 	}
@@ -289,7 +291,7 @@ func (f *FS) TryDelete(ctx context.Context, paths []string) []DeleteFailure {
 // even if it also returns an error; see ErrUploadListIncomplete.
 func (f *FS) AbortUploads(prefix string, age time.Duration, dryRun bool) ([]string, error) {
 	b, err := f.backend("abort uploads under", prefix)
-	if err != nil {
+	if err = cmp.Or(err, f.CheckScope(prefix)); err != nil {
 		return nil, err
 	}
 	paths, err := b.AbortUploads(f.ctx, prefix, age, dryRun)

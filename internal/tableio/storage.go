@@ -100,7 +100,11 @@ func (s *Storage) Remove(name string) error {
 	}
 
 	s.files.uploads.waitFor(name)
-	if err := s.base.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	base := s.base
+	if scoped, ok := base.(*store.FS); ok {
+		base = scoped.WithoutScope()
+	}
+	if err := base.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err //nolint:wrapcheck // The object store adds the path.
 	}
 	s.files.journal.forget(name)

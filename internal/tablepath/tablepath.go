@@ -46,24 +46,6 @@ func (p Path) IsUnder(dir Path) bool {
 	return dir.Key == "" || strings.HasPrefix(p.Key, dir.Key) && (len(p.Key) == len(dir.Key) || p.Key[len(dir.Key)] == '/')
 }
 
-// IsConfinedTo reports whether p is under one of dirs and has no "." or ".." segment, which a client
-// might resolve to another directory.
-func (p Path) IsConfinedTo(dirs []Path) bool {
-	return slices.ContainsFunc(dirs, p.IsUnder) &&
-		!slices.ContainsFunc(strings.Split(p.Key, "/"), func(part string) bool { return part == "." || part == ".." })
-}
-
-// TableDirs returns the table's location, its write paths and the extra directories.
-func TableDirs(tbl *table.Table, extra []string) []Path {
-	var out []Path
-	for _, f := range slices.Concat([]string{tbl.Location()}, WritePaths(tbl.Properties()), extra) {
-		if f != "" {
-			out = append(out, ParseDir(f))
-		}
-	}
-	return out
-}
-
 // Canonical returns a string that is equal for equivalent spellings of a location. See Path.
 func Canonical(location string) string { return Parse(location).String() }
 
@@ -133,6 +115,16 @@ func MetadataDirs(tbl *table.Table) []string {
 func DistinctDirs(dirs []string) (out []string) {
 	for _, dir := range dirs {
 		if dir != "" && !slices.ContainsFunc(out, func(o string) bool { return ParseDir(o) == ParseDir(dir) }) {
+			out = append(out, dir)
+		}
+	}
+	return out
+}
+
+// Outermost returns the nonempty directories that are not inside another one, without trailing slashes.
+func Outermost(dirs ...string) (out []string) {
+	for _, dir := range slices.Sorted(slices.Values(dirs)) {
+		if dir = strings.TrimRight(dir, "/"); dir != "" && !IsUnderAny(dir, out) {
 			out = append(out, dir)
 		}
 	}

@@ -8,13 +8,11 @@ import (
 	"io/fs"
 	"iter"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
 	"compactor/internal/records"
 	"compactor/internal/store"
-	"compactor/internal/store/local"
 	"compactor/internal/tablepath"
 )
 
@@ -49,10 +47,6 @@ type trashObject struct {
 // objects lists the trash. It omits the objects that compactor would not have written.
 func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 	return func(yield func(trashObject, error) bool) {
-		if err := local.CheckNoSymlinks(t.location, t.Dir()); err != nil {
-			yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
-			return
-		}
 		for o, err := range t.storage.List(ctx, t.Dir()) {
 			if err != nil {
 				yield(trashObject{}, fmt.Errorf("list the trash: %w", err))
@@ -67,7 +61,7 @@ func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 
 func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 	parts := strings.SplitN(strings.TrimPrefix(o.Path, t.Dir()+"/"), "/", 3)
-	if len(parts) < 3 || !tablepath.Parse(o.Path).IsConfinedTo([]tablepath.Path{tablepath.ParseDir(t.Dir())}) {
+	if len(parts) < 3 || t.storage.WithScope(t.location).CheckScope(o.Path) != nil {
 		return trashObject{}, false
 	}
 
@@ -158,25 +152,13 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File
 }
 
 // CheckRestorable returns fs.ErrExist if a file of the same size exists at f's path. It returns another
-// error for a file of another size, and for a path that is not in a directory of the table.
+// error for a file of another size, and for a path that is out of scope.
 func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
-	p := tablepath.Parse(f.Path)
-	if !p.IsConfinedTo(t.ownDirs) || p.IsUnder(tablepath.ParseDir(records.Dir(t.location))) {
-		return fmt.Errorf("%s is outside the table's directories; if it belongs to the table, add its directory with --location", f.Path)
+	if err := t.storage.CheckScope(f.Path); err != nil {
+		return fmt.Errorf("%w; if it belongs to the table, add its directory with --location", err)
 	}
-	for _, dir := range slices.Backward(t.ownDirs) { // The operator's directories come last, and may be links themselves.
-		if p.IsUnder(dir) {
-			if err := local.CheckNoSymlinks(dir.String(), p.String()); err != nil {
-				return fmt.Errorf("%w; if it belongs to the table, add it with --location", err)
-			}
-			break
-		}
-	}
-
-	if f.copyPath != "" {
-		if err := local.CheckNoSymlinks(t.Dir(), f.copyPath); err != nil {
-			return err
-		}
+	if tablepath.IsUnderAny(f.Path, []string{records.Dir(t.location)}) {
+		return fmt.Errorf("%s is in compactor's own directory", f.Path)
 	}
 
 	switch size, err := t.storage.WithContext(ctx).Size(f.Path); {

@@ -19,7 +19,6 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/records"
 	"compactor/internal/store"
-	"compactor/internal/store/local"
 	"compactor/internal/tablepath"
 )
 
@@ -48,22 +47,21 @@ const DefaultGracePeriod = 7 * 24 * time.Hour
 // back. A crash at any point therefore leaves each file in at least one place.
 type Trash struct {
 	storage  *store.FS
-	location string           // of the table
-	ownDirs  []tablepath.Path // the only directories to which files are restored
+	location string // of the table
 
 	run         string // of the files that this value adds; empty before the first
 	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
 }
 
-// New returns the trash of tbl. locations are directories of the table in addition to its location
-// and write paths. It sends no request.
-func New(files *store.FS, tbl *table.Table, locations []string) *Trash {
-	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/"), ownDirs: tablepath.TableDirs(tbl, locations)}
+// New returns the trash of tbl, which moves and restores files within the scope of files. It sends no request.
+func New(files *store.FS, tbl *table.Table) *Trash {
+	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/")}
 }
 
-// At returns the trash of a table of which only the location is known. It sends no request.
+// At returns the trash of a table of which only the location is known. It restores files only to that location, where
+// whoever has filled the trash could write anyway. It sends no request.
 func At(files *store.FS, location string) *Trash {
-	return &Trash{storage: files, location: strings.TrimRight(location, "/"), ownDirs: []tablepath.Path{tablepath.ParseDir(location)}}
+	return &Trash{storage: files.WithScope(location), location: strings.TrimRight(location, "/")}
 }
 
 // Location returns the location of the trash's table.
@@ -159,13 +157,13 @@ func (t *Trash) CanList(ctx context.Context) (bool, error) {
 // startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
 // every run would otherwise copy the same files again.
 func (t *Trash) startRun(ctx context.Context, example string, gracePeriod time.Duration) error {
-	if err := local.CheckNoSymlinks(t.location, t.Dir()); err != nil {
+	probe := t.Dir() + "/probe"
+	if err := t.storage.CheckScope(probe); err != nil {
 		return err
 	}
 
 	storage := t.storage.WithContext(ctx)
 	run := newRunName(time.Now(), gracePeriod)
-	probe := t.Dir() + "/probe"
 	err := storage.WriteFile(probe, nil)
 	if err == nil {
 		err = storage.Remove(probe)

@@ -52,8 +52,7 @@ func (o ExpireOptions) build() (runner.Step, error) {
 	}
 	locations, err := parseLocations("ExpireOptions.Locations", o.Locations)
 
-	request := expire.Options{Cutoff: o.Cutoff, SnapshotIDs: o.SnapshotIDs}
-	request.Cleanup.Locations = locations
+	request := expire.Options{Cutoff: o.Cutoff, SnapshotIDs: o.SnapshotIDs, Locations: locations}
 	return action.Expire(request), cmp.Or(err,
 		atMostOne("ExpireOptions: SnapshotIDs, OlderThan and Cutoff", len(o.SnapshotIDs) > 0, o.OlderThan != 0, !o.Cutoff.IsZero()),
 		atMostOne("ExpireOptions: SnapshotIDs and RetainLast", len(o.SnapshotIDs) > 0, o.RetainLast != 0))

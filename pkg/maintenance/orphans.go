@@ -62,7 +62,7 @@ func (o OrphanOptions) build() (runner.Step, error) {
 	}
 
 	return action.Orphans(gc.OrphanOptions{
-		DeleteOptions:     gc.DeleteOptions{Locations: o.Locations},
+		Locations:         o.Locations,
 		Cutoff:            o.Cutoff,
 		RiskInFlight:      o.RiskInFlight,
 		EmptyTrash:        o.EmptyTrash,

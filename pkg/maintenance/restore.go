@@ -17,7 +17,7 @@ import (
 type RestoreOptions struct {
 	Run     string // restore the files of this run, as the listing names it
 	AllRuns bool   // restore the files of every run
-	// Locations are directories, in addition to the table's location and write paths, to which files may be restored.
+	// Locations are directories, in addition to the table's own and expire.locations, to which files may be restored.
 	Locations []string
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 
 	icecat "github.com/apache/iceberg-go/catalog"
@@ -12,6 +13,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/tablepath"
 )
 
 // CanCommit returns an error if the table's next metadata file cannot be named.
@@ -62,6 +65,12 @@ func (t *Tables) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []tab
 	next, err := metadatafile.NextLocation(updated, pointer.Location)
 	if err != nil {
 		return nil, "", err
+	}
+
+	// The pointer's directory decides where the table may delete files. It must not follow a location that the
+	// table's owner has only declared, and perhaps cannot write to.
+	if property.MetadataLocation(base, "") == property.MetadataLocation(updated, "") {
+		next = tablepath.Parent(pointer.Location) + "/" + path.Base(next)
 	}
 	next = metadatafile.Mark(next, pointer.EntryID)
 	files := t.Files(ctx, pointer.Location)

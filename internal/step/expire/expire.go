@@ -17,6 +17,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
@@ -42,6 +43,7 @@ type Options struct {
 	CleanExpiredMetadata bool
 
 	Cleanup      gc.CleanupOptions
+	Locations    []string
 	KeepFiles    bool
 	SkipPurge    bool // leave the due files of the trash to the orphan removal that follows
 	DryRun       bool
@@ -62,6 +64,7 @@ type expiration struct {
 // Run expires the snapshots of a table. tbl may have been loaded without the claim: the committed plan is
 // made from a fresh load.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	ctx = catalog.WithLocations(ctx, o.Locations)
 	tbl = branchview.Main(tbl)
 	s := commit.Begin(cfg, result.StepExpire, tbl)
 	details := &result.Expire{}
@@ -324,7 +327,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 
 	// Delete the released files, if there are any.
 	switch {
-	case len(e.cleanup.Unfinished()) > 0:
+	case e.cleanup.IsPending():
 		return e.sweep(ctx)
 	case c.isCommitted && len(c.plan.snapshots) > 0:
 		e.rep.Files.LeftCode = result.LeftOnRequest
@@ -401,5 +404,5 @@ func (e *expiration) concludePartly(code result.Code, err error) error {
 }
 
 func (e *expiration) hasWork(plan expirationPlan) bool {
-	return !plan.empty() || len(e.cleanup.Unfinished()) > 0
+	return !plan.empty() || e.cleanup.IsPending()
 }

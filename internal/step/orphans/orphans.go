@@ -10,6 +10,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
@@ -24,6 +25,7 @@ const maxFailuresShown = 100
 
 // Run removes the orphans of a table. tbl may have been loaded without the claim.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
+	ctx = catalog.WithLocations(ctx, o.Locations)
 	head := tbl.CurrentSnapshot()
 	tbl = branchview.Main(tbl)
 	s := commit.Begin(cfg, result.StepOrphans, tbl)

@@ -104,7 +104,7 @@ func recordImports(ctx context.Context, files *store.FS, name string, missing []
 
 	for location, paths := range byOwner {
 		var recorded map[string]string
-		record := records.Open(files, location, records.Imported)
+		record := records.Open(files.WithScope(location), location, records.Imported)
 		err := record.Read(ctx, &recorded)
 
 		users := map[string]string{}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
@@ -46,11 +47,11 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	s := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
 	s.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
 
-	files, err := tableio.Open(ctx, tbl)
+	files, err := tableio.Open(catalog.WithLocations(ctx, o.Locations), tbl)
 	if err != nil {
 		return s.End(ctx, err)
 	}
-	r := &restoration{session: s, trash: trash.New(files, tbl, o.Locations), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
+	r := &restoration{session: s, trash: trash.New(files, tbl), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
 	if err := r.run(ctx); err != nil {
 		return s.End(ctx, err)
 	}

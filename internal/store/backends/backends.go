@@ -54,6 +54,9 @@ func (s *Store) Close() error {
 // Server describes the object store that sent the latest response.
 func (s *Store) Server() *transport.Server { return &s.pool.Server }
 
+// Options returns the operator's storage settings.
+func (s *Store) Options() store.Options { return s.opts }
+
 // AWSConfig returns the operator's AWS configuration, which catalogs that sign with SigV4 also use.
 func (s *Store) AWSConfig(ctx context.Context) (aws.Config, error) {
 	return s3.LoadAWSConfig(ctx, s.opts.S3)

@@ -1,11 +1,9 @@
 package local
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"iter"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -44,22 +42,6 @@ func parseLocal(location string) (localLocation, error) {
 		return localLocation{}, fmt.Errorf("%w: %q has no path", fs.ErrInvalid, location)
 	}
 	return localLocation{root: root, path: path}, nil
-}
-
-// CheckNoSymlinks returns an error if location, or a directory between dir and location, is a symbolic link. A
-// write to location could then leave dir. It returns nil for object stores.
-func CheckNoSymlinks(dir, location string) error {
-	for path := range localPathsBelow(dir, location) {
-		info, err := os.Lstat(path)
-		switch {
-		case errors.Is(err, fs.ErrNotExist):
-		case err != nil:
-			return fmt.Errorf("look for symbolic links: %w", err)
-		case info.Mode()&fs.ModeSymlink != 0:
-			return fmt.Errorf("%s is a symbolic link", path)
-		}
-	}
-	return nil
 }
 
 // RemoveEmptyParents removes the directories between dir and the deleted files that are now empty. It does

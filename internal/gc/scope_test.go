@@ -1,4 +1,4 @@
-package ownership_test
+package gc_test
 
 import (
 	"errors"

@@ -1,0 +1,59 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/store"
+	"compactor/internal/tablepath"
+)
+
+type locationsKey struct{}
+
+// WithLocations returns a context in which the storage of a table may also delete and restore files in dirs.
+// They must come from the operator, and never from a table.
+func WithLocations(ctx context.Context, dirs []string) context.Context {
+	return context.WithValue(ctx, locationsKey{}, slices.Concat(Locations(ctx), dirs))
+}
+
+// Locations returns the directories that WithLocations has added to ctx.
+func Locations(ctx context.Context) []string {
+	dirs, _ := ctx.Value(locationsKey{}).([]string)
+	return slices.Clone(dirs)
+}
+
+// ownDirs returns the directories in which a table may delete files without the operator's permission
+// (docs/adr/0011-table-metadata-is-untrusted.md).
+//
+// A table's owner can set its location and write paths to anything. The location counts only if the catalog points to
+// a file in its metadata directory, because someone had to write there. Vended credentials confine a table themselves.
+func (c *Catalog) ownDirs(tbl *table.Table, config store.Config) []string {
+	dirs := slices.DeleteFunc(append(tablepath.WritePaths(tbl.Properties()), tbl.Location()), func(dir string) bool {
+		return c.IsMetastore() || !c.isVended(dir, config.For(dir))
+	})
+
+	anchor, isStandard := strings.CutSuffix(tablepath.ParseDir(tablepath.Parent(tbl.MetadataLocation())).String(), "/metadata")
+	if isStandard && tablepath.ParseDir(anchor) == tablepath.ParseDir(tbl.Location()) {
+		dirs = append(dirs, tbl.Location())
+	}
+	return dirs
+}
+
+// isVended reports whether requests for dir use a temporary token of the catalog, or its remote signing.
+func (c *Catalog) isVended(dir string, props map[string]string) bool {
+	isFromCatalog := func(name string) bool { return props[name] != "" && props[name] != c.settings.Properties[name] }
+	scheme, authority, _ := strings.Cut(tablepath.Parse(dir).Store, "://")
+	switch own := c.store.Options(); scheme {
+	case "s3":
+		return own.S3.AccessKeyID == "" && (isFromCatalog(store.PropSessionToken) || store.IsTrue(props[store.PropRemoteSigning]))
+	case "gs":
+		return own.GCS.CredentialsFile == "" && isFromCatalog(store.PropGoogleToken)
+	case "abfs":
+		_, account, _ := strings.Cut(authority, "@")
+		return own.Azure == store.AzureOptions{Endpoint: own.Azure.Endpoint} && isFromCatalog(store.PropAzureToken+account)
+	}
+	return false
+}

@@ -1,0 +1,75 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+)
+
+// ErrOutOfScope means that a path is outside the directories to which [FS.WithScope] has confined an FS.
+var ErrOutOfScope = errors.New("it is outside the table's directory and expire.locations")
+
+// WithScope returns a view of f that deletes objects, copies whole objects and aborts uploads only inside dirs.
+// Elsewhere, these operations fail with ErrOutOfScope. The scope replaces that of f.
+//
+// The view still reads and writes anywhere, because a table may import files and choose where new files go. New files
+// have unique names. Code that writes any other name must call CheckScope first.
+func (f *FS) WithScope(dirs ...string) *FS {
+	view := *f
+	view.scope = append([]string{}, dirs...)
+	return &view
+}
+
+// WithoutScope returns a view of f for deleting files that this process has named and written.
+func (f *FS) WithoutScope() *FS {
+	view := *f
+	view.scope = nil
+	return &view
+}
+
+// CheckScope returns an error that wraps ErrOutOfScope unless location is a directory of f's scope or is inside one.
+// It sends no request.
+func (f *FS) CheckScope(location string) error {
+	if f.scope == nil {
+		return nil
+	}
+
+	err := ErrOutOfScope
+	root, key := SplitLocation(location)
+	for _, dir := range f.scope {
+		dirRoot, dirKey := SplitLocation(dir)
+		dirKey = strings.TrimRight(dirKey, "/")
+		if dir == "" || root != dirRoot || dirKey != "" && !strings.HasPrefix(key+"/", dirKey+"/") {
+			continue
+		}
+
+		// Some servers resolve dot segments, and take a backslash for a separator. A local key is already clean.
+		relative := "/" + strings.ReplaceAll(strings.TrimPrefix(location, dir), `\`, "/") + "/"
+		if strings.Contains(relative, "/../") || strings.Contains(key, "/./") {
+			continue
+		}
+
+		link := ""
+		if root == LocalRoot {
+			link = findLinkedParent("/"+dirKey, "/"+key)
+		}
+		if link == "" {
+			return nil
+		}
+		err = fmt.Errorf("%s is a symbolic link, so %w", link, ErrOutOfScope)
+	}
+	return PathError("change", location, err)
+}
+
+// findLinkedParent returns a symbolic link among the directories between dir and file, or "".
+func findLinkedParent(dir, file string) string {
+	for parent := path.Dir(file); len(parent) > len(dir); parent = path.Dir(parent) {
+		if info, err := os.Lstat(parent); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			return parent
+		}
+	}
+	return ""
+}
