@@ -93,6 +93,7 @@ func deleteOptions(t runner.Target, useTrash bool) gc.DeleteOptions {
 		FallbackGracePeriod:    time.Duration(t.Policy.Orphans.GracePeriod),
 		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
 		Budget:                 t.Runner.Deletes,
+		Memory:                 t.Memory,
 		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
 	}
 	if useTrash {

@@ -37,7 +37,6 @@ func removeOrphans(ctx context.Context, t runner.Target, o gc.OrphanOptions) (re
 	o.TrashDroppedTables = p.TrashDroppedTables
 	o.StreamMaxAge = streamMaxAge(t.Policy)
 	o.DeleteOptions = deleteOptions(t, true)
-	o.Memory = t.Memory
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly
 	for _, earlier := range t.Earlier {

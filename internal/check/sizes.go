@@ -57,19 +57,23 @@ func newSizeIndex(tbl *table.Table, files *store.FS, memory int64) *sizeIndex {
 }
 
 // list lists the table's directories, at most once, if that pays off for the wanted number of files.
-func (x *sizeIndex) list(ctx context.Context, wanted int) {
+// It returns the directories that it has listed completely.
+func (x *sizeIndex) list(ctx context.Context, wanted int) (listed []string) {
 	if wanted < minFilesToList {
-		return
+		return nil
 	}
+roots:
 	for _, root := range x.roots {
 		left := maxListedPerFile * wanted
 		for o, err := range x.files.List(ctx, root) {
 			if left--; err != nil || left < 0 || !x.add(newSizedFile(o.Path, o.Size)) {
-				break
+				continue roots
 			}
 		}
+		listed = append(listed, root)
 	}
 	x.roots = nil
+	return listed
 }
 
 // add returns false if the index is full.

@@ -28,6 +28,7 @@ type DeleteOptions struct {
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
 	Budget                 *Budget // nil means no limit
+	Memory                 int64   // bytes
 	// Progress, if not nil, receives the number of files that were deleted so far. It must not block.
 	Progress func(done, total int)
 }

@@ -47,7 +47,6 @@ type OrphanOptions struct {
 	TrashDroppedTables bool
 	EmptyTrash         bool
 	IncludeOtherFiles  bool
-	Memory             int64
 	DryRun             bool
 	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/records"
@@ -30,17 +31,16 @@ type PurgeOptions struct {
 
 // PurgeTrash deletes the files of tbl's trash whose grace period has ended. It needs no claim.
 //
-// A file may have been trashed in doubt, so PurgeTrash looks for other users again. Evidence of one stops it,
-// but a mere doubt does not, or one broken table would fill every trash.
-// A missing file that tbl, or another table in
-// its directories, references stays in the trash, and the error then wraps ErrBroken.
+// PurgeTrash looks for other users again. Evidence of one stops it, but a mere doubt does not, or one broken
+// table would fill every trash. It purges nothing while a branch or tag lacks a file. It also keeps a missing file that
+// an older snapshot, or another table in the location, references. In both cases, the error wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files) && files.CheckScope(tbl.Location()) == nil; !mayPurge {
 		return result.Purge{}, err
 	}
 
-	users := &trashUsers{owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun}
+	users := &trashUsers{owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun, memory: o.Memory}
 	purged, err := trash.New(files, tbl).Purge(ctx, trash.PurgeOptions{
 		All: o.All, GracePeriod: o.trashPeriod(), DryRun: o.DryRun, Budget: o.Budget,
 		IsReferenced: func(path string) (bool, error) {
@@ -62,6 +62,7 @@ type trashUsers struct {
 	owner  *ownership.Checker
 	hold   records.Record
 	dryRun bool
+	memory int64
 
 	own    *references // nil before the first question
 	guests *guestFiles
@@ -80,7 +81,7 @@ func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
 	return u.guests.contains(ctx, path)
 }
 
-// load checks ownership, and reads the references of the table's current version.
+// load checks that the table's current version is ours and intact, and reads its references.
 func (u *trashUsers) load(ctx context.Context) error {
 	current, err := u.owner.Reload(ctx)
 	if err != nil {
@@ -111,6 +112,13 @@ func (u *trashUsers) load(ctx context.Context) error {
 	if _, err := u.owner.Check(ctx, current, ownership.Request{Deletes: true}); err != nil {
 		return err
 	}
+	err = ReadStable(ctx, u.owner.Reload, current, func(version *table.Table) error {
+		return check.RejectMissingFiles(ctx, version, nil, u.memory)
+	})
+	if err != nil {
+		return err
+	}
+
 	u.guests = newGuestFiles(neighbors.Guests(current, []string{current.Location()}))
 	u.own, _, err = loadReferences(ctx, u.owner, current, nil)
 	return err

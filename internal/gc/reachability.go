@@ -2,20 +2,14 @@ package gc
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"iter"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/apache/iceberg-go"
-	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablepath"
@@ -61,8 +55,7 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 }
 
 // unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass
-// but in no retained manifest. It returns ErrIntegrity if a retained entry appears to have a corrupt path
-// to such a file (see manifest.CheckCorruptPaths).
+// but in no retained manifest.
 func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS, pass []iceberg.ManifestFile) (iter.Seq[fileSizes], error) {
 	c := r.content
 	if c == nil {
@@ -75,26 +68,12 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 		r.content = c
 	}
 
-	similar, err := c.markRetained(ctx, storage, r.retainedManifests)
-	if err != nil {
+	if err := c.markRetained(ctx, storage, r.retainedManifests); err != nil {
 		return nil, err
 	}
-	chunks := c.files.chunks(func(path string) bool {
+	return c.files.chunks(func(path string) bool {
 		return c.unreachable[candidateKey(path)] && !r.referenced[tablepath.Canonical(path)]
-	})
-
-	for live := range similar.chunks(func(string) bool { return true }) {
-		for unreachable := range chunks {
-			err = manifest.CheckCorruptPaths(ctx, storage, live.paths(), unreachable.paths())
-			if errors.Is(err, manifest.ErrCorruptPath) {
-				err = fmt.Errorf("expiration would delete a live file: %w: %w", err, outcome.ErrIntegrity)
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-	}
-	return chunks, nil
+	}), nil
 }
 
 // contentCandidates holds the data and delete files of expired manifests, in about 80 bytes each.
@@ -102,7 +81,6 @@ type contentCandidates struct {
 	mu           sync.Mutex
 	files        fileQueue
 	unreachable  map[uint64]bool // by candidateKey; false once a retained manifest references the file
-	fingerprints []uint64        // sorted results of pathFingerprints
 	retainedRead int             // number of retained manifests that markRetained has read
 }
 
@@ -111,7 +89,7 @@ func candidateKey(path string) uint64 { return tablepath.Parse(path).Hash().Lo }
 
 func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
 	// The snapshots before a repair must be able to expire. An overlooked entry only keeps its file.
-	err := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
+	return manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
 		path := e.DataFile().FilePath()
 		key := candidateKey(path)
 
@@ -120,63 +98,27 @@ func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, m
 		if !c.unreachable[key] {
 			c.unreachable[key] = true
 			c.files.add(result.OrphanFile{Path: path, Bytes: e.DataFile().FileSizeBytes()})
-			fingerprints := pathFingerprints(e.DataFile())
-			c.fingerprints = append(c.fingerprints, fingerprints[:]...)
 		}
 	})
-	slices.Sort(c.fingerprints)
-	return err
 }
 
-// markRetained marks the candidates that manifests reference. It returns the other files of manifests
-// that may be a candidate with a corrupt path. manifests must start with those of the previous call.
-func (c *contentCandidates) markRetained(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) (*fileQueue, error) {
-	similar := &fileQueue{}
+// markRetained marks the candidates that manifests reference. manifests must start with those of the previous call.
+func (c *contentCandidates) markRetained(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
 	if c.files.count == 0 {
-		return similar, nil
+		return nil
 	}
 
 	err := manifest.Reader{Storage: storage}.All(ctx, manifests[c.retainedRead:], func(_ int, e iceberg.ManifestEntry) {
-		path := e.DataFile().FilePath()
-		key := candidateKey(path)
+		key := candidateKey(e.DataFile().FilePath())
 
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if _, known := c.unreachable[key]; known {
+		if c.unreachable[key] {
 			c.unreachable[key] = false
-		} else if c.hasSimilar(e.DataFile()) {
-			c.unreachable[key] = false // Other manifests need not add it again.
-			similar.add(result.OrphanFile{Path: path})
 		}
 	})
-	if err != nil {
-		return nil, err
+	if err == nil {
+		c.retainedRead = len(manifests)
 	}
-	c.retainedRead = len(manifests)
-	return similar, nil
-}
-
-func (c *contentCandidates) hasSimilar(file iceberg.DataFile) bool {
-	for _, fingerprint := range pathFingerprints(file) {
-		if _, found := slices.BinarySearch(c.fingerprints, fingerprint); found {
-			return true
-		}
-	}
-	return false
-}
-
-// pathFingerprints hashes a file's size with the even bytes of its path, and with the
-// odd bytes. One corrupt byte in the path leaves one of the two hashes unchanged. The row count is
-// left out, because it differs between the deletion vectors of one file.
-func pathFingerprints(file iceberg.DataFile) (fingerprints [2]uint64) {
-	var buf [256]byte
-	path := file.FilePath()
-	for parity := range fingerprints {
-		b := binary.AppendVarint(buf[:0], file.FileSizeBytes())
-		for i := parity; i < len(path); i += 2 {
-			b = append(b, path[i])
-		}
-		fingerprints[parity] = xxh3.Hash(b)
-	}
-	return fingerprints
+	return err
 }

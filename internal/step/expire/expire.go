@@ -158,7 +158,7 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		return plan, files, err
 	}
 
-	// The table must be ours to change, and no expiring file may hold the only copy of live rows.
+	// The table must be ours to change, and intact. The history of a broken table may be its only fix.
 	if findsDeadFiles {
 		err = e.cleanup.CheckOwnership(ctx, tbl, commits)
 	} else if commits {
@@ -168,10 +168,10 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		err = s.CheckCommittable(ctx, tbl)
 	}
 	if err == nil && !isEstimate {
-		err = e.keepLostDeletes(ctx, tbl, plan)
+		err = check.RejectMissingFiles(ctx, tbl, plan.refs, e.opts.Cleanup.Memory)
 	}
-	if err == nil && findsDeadFiles {
-		err = gc.ConfirmOutputsExist(ctx, tbl, slices.Concat(e.cleanup.Unfinished(), plan.snapshots))
+	if err == nil && !isEstimate {
+		err = e.keepLostDeletes(ctx, tbl, plan)
 	}
 	switch {
 	case err != nil:
