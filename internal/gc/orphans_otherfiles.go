@@ -22,12 +22,11 @@ func hasIcebergExtension(file string) bool {
 // its extension and its directory.
 func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	location := strings.TrimRight(tbl.Location(), "/")
-	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, tablepath.WritePaths(tbl.Properties()), locations)
+	isAboveLocation := func(dir string) bool { return tablepath.ContainsAnyDir(dir, []string{tablepath.Parent(location)}) }
+	writePaths := slices.DeleteFunc(tablepath.WritePaths(tbl.Properties()), isAboveLocation)
+	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, writePaths, locations)
 	return func(file string) bool {
-		// A migrated table has its files directly in the location, or in partition directories.
-		topDir, _, isNested := strings.Cut(strings.TrimPrefix(file, location+"/"), "/")
-		inWriteDir := !isNested || strings.Contains(topDir, "=") || tablepath.IsUnderAny(file, writeDirs)
-		return metadatafile.IsName(file) || inWriteDir && hasIcebergExtension(file)
+		return metadatafile.IsName(file) || tablepath.IsUnderAny(file, writeDirs) && hasIcebergExtension(file)
 	}
 }
 
