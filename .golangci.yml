@@ -108,6 +108,7 @@ linters:
           files: ["**/internal/step/**", "!**/internal/step/distributed/**", "!$test"]
           list-mode: lax
           allow: [
+            compactor/internal/catalog,
             compactor/internal/check, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
             compactor/internal/parallel, compactor/internal/planner, compactor/internal/records, compactor/internal/result,
@@ -153,7 +154,7 @@ linters:
           files: ["**/internal/gc/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog,
+            compactor/internal/catalog, compactor/internal/check,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
             compactor/internal/parallel, compactor/internal/planner, compactor/internal/records,
             compactor/internal/result, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,

@@ -96,7 +96,7 @@ func expireKeyFlags() []cmdline.KeyFlag {
 		{Flag: "stream-max-age", Key: "defaults.expire.stream_max_age", Usage: "keep a streaming writer restorable for `DURATION` after its last commit; 0 disables this"},
 		{Flag: "allow-flink-v3-upsert", Key: "defaults.expire.allow_flink_v3_upsert", Usage: "expire snapshots of a format v3 table that Flink upserts into; with Iceberg 1.11 and 1.12, this stops the Flink job permanently"},
 		{Flag: "keep-files", Key: "defaults.expire.keep_files", Usage: "expire snapshots without deleting files"},
-		{Flag: "use-trash", Key: "defaults.expire.use_trash", Usage: "move the files to the trash instead of deleting them at once"},
+		{Flag: "use-trash", Key: "defaults.expire.use_trash", Usage: "move the files to the trash; --use-trash=false deletes them at once"},
 		{Flag: "clean-expired-metadata", Key: "defaults.expire.clean_expired_metadata", Usage: "also remove unused schemas and partition specs"},
 		overrideDeleteDisabledFlag(),
 	}

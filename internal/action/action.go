@@ -88,16 +88,12 @@ func streamMaxAge(p config.Policy) time.Duration {
 }
 
 // deleteOptions returns the settings that expiration and orphan removal share.
-func deleteOptions(t runner.Target, useTrash bool) gc.DeleteOptions {
-	o := gc.DeleteOptions{
-		FallbackGracePeriod:    time.Duration(t.Policy.Orphans.GracePeriod),
+func deleteOptions(t runner.Target) gc.DeleteOptions {
+	return gc.DeleteOptions{
+		GracePeriod:            time.Duration(t.Policy.Orphans.GracePeriod),
 		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
 		Budget:                 t.Runner.Deletes,
 		Memory:                 t.Memory,
 		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
 	}
-	if useTrash {
-		o.GracePeriod = o.FallbackGracePeriod
-	}
-	return o
 }

@@ -48,7 +48,8 @@ func expireOptions(t runner.Target, request expire.Options) expire.Options {
 	o.SnapshotIDs = request.SnapshotIDs
 	o.Locations = request.Locations
 	o.CleanExpiredMetadata = p.CleanExpiredMetadata
-	o.Cleanup.DeleteOptions = deleteOptions(t, p.UseTrash)
+	o.Cleanup.DeleteOptions = deleteOptions(t)
+	o.Cleanup.SkipTrash = !p.UseTrash
 	o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly

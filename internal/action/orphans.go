@@ -36,7 +36,7 @@ func removeOrphans(ctx context.Context, t runner.Target, o gc.OrphanOptions) (re
 	o.MaxRatio = p.MaxRatio
 	o.TrashDroppedTables = p.TrashDroppedTables
 	o.StreamMaxAge = streamMaxAge(t.Policy)
-	o.DeleteOptions = deleteOptions(t, true)
+	o.DeleteOptions = deleteOptions(t)
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly
 	for _, earlier := range t.Earlier {

@@ -308,8 +308,8 @@ func expireKeys() []*key {
 		{name: "expire.keep_files", doc: "Expire metadata only and leave the files to a later orphan removal.",
 			def: "false"},
 		{name: "expire.use_trash", doc: "Move the files of expired snapshots to the trash for orphans.grace_period, instead of deleting them at once.",
-			def: "false"},
-		{name: "expire.locations", doc: "External locations, such as \"s3://landing/orders, s3://old/orders\", in which the files of expired snapshots may be deleted.",
+			def: "true"},
+		{name: "expire.locations", doc: "Locations outside the table's directory, such as \"s3://landing/orders, s3://old/orders\", in which its files may be deleted and restored. Orphan removal does not search them.",
 			defDoc: "external files are kept and reported", operatorOnly: true, validate: func(raw string) error { _, err := ParseLocations(raw); return err }},
 		{name: "expire.clean_expired_metadata", doc: "Also remove unused schemas and partition specs.", def: "false"},
 	}

@@ -36,7 +36,7 @@ func (c *Config) WithOptions(options ...any) (*Config, error) {
 			case value.CanInt() && value.Int() < 0:
 				out.addViolation(&invalid, name, "%v is negative", value)
 			default:
-				setting.Set(value.Convert(setting.Type()))
+				setting.Set(reflect.Indirect(value).Convert(setting.Type()))
 			}
 		}
 	}

@@ -1,12 +1,10 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
@@ -21,12 +19,12 @@ import (
 	"compactor/internal/trash"
 )
 
-const heldNote = "the trash cannot be listed, so expired files stay in place until their grace period has ended"
-
 // CleanupOptions configures a Cleanup.
 type CleanupOptions struct {
 	DeleteOptions
 
+	// SkipTrash deletes the files at once, whatever the GracePeriod.
+	SkipTrash bool
 	// Batch is the number of manifest entries that one pass examines. Zero means one million.
 	Batch int64
 	// DryRun is true if the result of Predict is reported, which justifies further requests.
@@ -65,10 +63,13 @@ type Cleanup struct {
 
 // NewCleanup returns a Cleanup for the table that owner checks.
 func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) *Cleanup {
+	if o.SkipTrash {
+		o.GracePeriod = 0
+	}
 	return &Cleanup{owner: owner, opts: o, log: log, outside: map[string]bool{}}
 }
 
-// Notes explains why files are kept, or go to the trash although the options do not ask for it.
+// Notes explains why files are kept, or are deleted although the options ask for the trash.
 func (c *Cleanup) Notes() []string { return c.notes }
 
 func (c *Cleanup) note(text string) {
@@ -111,10 +112,6 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 			for _, path := range r.Outside {
 				c.outside[path] = true
 			}
-			continue
-		}
-		if time.Now().Before(r.HeldUntil) {
-			c.note(heldNote)
 			continue
 		}
 		if len(r.KeptFor) > 0 && !isExpiring {
@@ -190,7 +187,6 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 		return err
 	}
 	c.guests = neighbors.Guests(tbl, []string{tbl.Location()})
-	c.notes = append(c.notes, c.opts.useTrashFor(neighbors.Doubt)...)
 	return nil
 }
 
@@ -201,25 +197,18 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 	if len(expiring) > 0 {
 		releases = append(releases, newRelease(tbl, expiring, c.opts.GracePeriod))
 	}
-	list := func(releases []*release) (files result.FileSweep, _ error) {
-		s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), releases)
-		if err != nil {
-			return files, err
-		}
-		c.predicted = s.scan
-		err = s.list(ctx, &files)
-		c.adviseOutside(ctx, s)
-		return files, err
-	}
-
-	ready, held, err := c.splitHeld(ctx, tbl, releases)
-	if err == nil && len(held) > 0 {
-		_, err = list(held) // A later sweep must be able to read them.
+	s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), releases)
+	if err == nil && c.opts.DryRun {
+		err = s.confirmTrash(ctx)
 	}
 	if err != nil {
 		return files, err
 	}
-	return list(ready)
+
+	c.predicted = s.scan
+	err = s.list(ctx, &files)
+	c.adviseOutside(ctx, s)
+	return files, err
 }
 
 // Record notes the intent to delete the files of the expiring snapshots, before the commit that removes them from
@@ -286,24 +275,10 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 		}
 	}
 
-	// Without a usable trash, files spend their grace period in place, and a later run sweeps them.
 	// Earlier runs' releases are stored again, because Validate may have confirmed them.
-	ready, held, err := c.splitHeld(ctx, current, c.due)
-	if err != nil {
-		return err
-	}
-	for _, r := range held {
-		r.HeldUntil = time.Now().Add(c.gracePeriod(r)).UTC()
-	}
-	if len(held) > 0 || slices.ContainsFunc(ready, func(r *release) bool { return r.isResumed }) {
-		c.save(ctx, current, c.due...)
-	}
-	if len(held) > 0 && c.recordErr != nil {
-		c.note("no later expiration can delete these files: " + outcome.OneLine(c.recordErr))
-	}
-	c.due = ready
-	if len(ready) == 0 {
-		return nil
+	ready := c.due
+	if slices.ContainsFunc(ready, func(r *release) bool { return r.isResumed }) {
+		c.save(ctx, current, ready...)
 	}
 
 	// Compare with the table as it is now: the prediction has not seen concurrent commits.
@@ -320,7 +295,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	}
 
 	// Delete. An incomplete sweep stays in the record, from which the next run resumes it.
-	isComplete, err := s.execute(ctx, c.trash, &c.swept)
+	isComplete, err := s.execute(ctx, &c.swept)
 	c.adviseOutside(ctx, s)
 	c.recordOutside(ctx, s)
 	if !isComplete {
@@ -382,39 +357,6 @@ func (c *Cleanup) save(ctx context.Context, tbl *table.Table, releases ...*relea
 		return
 	}
 	c.obsolete = nil
-}
-
-// gracePeriod returns how long the files of r must still remain restorable.
-func (c *Cleanup) gracePeriod(r *release) time.Duration {
-	if !r.HeldUntil.IsZero() {
-		return 0
-	}
-	return max(r.GracePeriod, c.opts.GracePeriod)
-}
-
-// splitHeld separates the releases whose files must spend their grace period in place.
-func (c *Cleanup) splitHeld(ctx context.Context, tbl *table.Table, releases []*release) (ready, held []*release, _ error) {
-	files, err := tableio.Open(ctx, tbl)
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, r := range releases {
-		if c.gracePeriod(r) > 0 && !c.opts.isForbidden(files) {
-			held = append(held, r)
-		} else {
-			ready = append(ready, r)
-		}
-	}
-	if len(held) == 0 {
-		return ready, nil, nil
-	}
-
-	c.trash = cmp.Or(c.trash, trash.New(files, tbl))
-	if canList, err := c.trash.CanList(ctx); canList || err != nil {
-		return releases, nil, err
-	}
-	c.note(heldNote)
-	return ready, held, nil
 }
 
 // allSnapshots returns the snapshots in the catalog's response and in the metadata file. A catalog may omit

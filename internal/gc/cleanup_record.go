@@ -43,8 +43,6 @@ type release struct {
 	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
 	// GracePeriod is how long the files must remain restorable.
 	GracePeriod time.Duration `json:"grace-period-ns,omitempty"`
-	// HeldUntil is the end of that period if the files spend it in place, because the trash cannot be listed.
-	HeldUntil time.Time `json:"held-until,omitzero"`
 	// KeptFor names the unresolved metadata files for which the last sweep has kept files.
 	KeptFor []string `json:"kept-for,omitempty"`
 

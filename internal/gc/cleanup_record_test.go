@@ -90,7 +90,7 @@ func TestCleanup_ResumesBeyondTheMetadataLog(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(4)
-	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{UseTrash: true}, 1)
+	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{}, 1)
 	f.Settings["defaults.orphans.grace_period"] = "1h"
 	before := f.Files()
 	mustExpire(f, o)
@@ -212,7 +212,7 @@ func TestCleanup_OrphanRemovalKeepsItsGracePeriod(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(3)
-	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{UseTrash: true}, 1)
+	o := steptest.WithDeleteLimit(maintenance.ExpireOptions{}, 1)
 	f.Settings["defaults.orphans.grace_period"] = "90d"
 	mustExpire(f, o)
 	f.AgeAllFiles()

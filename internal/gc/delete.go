@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,16 +14,12 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/tableio"
-	"compactor/internal/trash"
 )
 
 // DeleteOptions configures the deletion of dead files.
 type DeleteOptions struct {
 	// GracePeriod is how long dead files stay in the Trash. Zero deletes them at once.
 	GracePeriod time.Duration
-	// FallbackGracePeriod applies instead of a zero GracePeriod where the trash is needed anyway. Zero means
-	// trash.DefaultGracePeriod.
-	FallbackGracePeriod time.Duration
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
 	Budget                 *Budget // nil means no limit
@@ -35,27 +30,6 @@ type DeleteOptions struct {
 
 func (o DeleteOptions) isForbidden(files *store.FS) bool {
 	return files.DeletesDisabled() && !o.OverrideDeleteDisabled
-}
-
-// trashPeriod returns the grace period of files that are in the trash, whether or not the options ask for it.
-func (o DeleteOptions) trashPeriod() time.Duration {
-	return cmp.Or(o.GracePeriod, o.FallbackGracePeriod, trash.DefaultGracePeriod)
-}
-
-// useTrashFor keeps deleted files restorable because of a doubt, which may be empty. It returns a note if that
-// changes the options.
-func (o *DeleteOptions) useTrashFor(doubt string) (notes []string) {
-	if doubt == "" || o.GracePeriod > 0 {
-		return nil
-	}
-	o.GracePeriod = o.trashPeriod()
-	return []string{"files go to the trash instead of being deleted, because " + doubt}
-}
-
-// archivedNote explains why files were kept. That is not a failure, because no retry would help.
-func archivedNote(files string) string {
-	return "kept " + files + " in an archive storage class, from which nothing can be copied to the trash; " +
-		"to delete such files, set orphans.grace_period to 0"
 }
 
 func (o DeleteOptions) reportProgress(done, total int) {

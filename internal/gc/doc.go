@@ -1,8 +1,8 @@
 // Package gc decides which files of a table are dead, and deletes them or hands them to package trash.
 //
 // A file is deleted only on evidence that it belongs to the table and that nothing references it. The table's own
-// references are always read completely. Package ownership looks for other users: its evidence stops a step, and
-// its doubts send files to the trash or keep them.
+// references are always read completely. Package ownership looks for other users: its evidence stops a step. Because no
+// search is complete, the store confines deletes to the table, and files wait in the trash by default.
 //
 //   - [Cleanup] deletes the files that compactor's own expirations have released.
 //   - [Orphans] removes the files that nothing references.

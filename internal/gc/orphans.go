@@ -75,7 +75,6 @@ type Orphans struct {
 	storage *store.FS
 	rep     *result.Orphans
 	notes   []string
-	doubt   string // why deleted files must remain restorable, or ""
 
 	usage       *usageTally // nil unless Measure was called
 	refs        *references
@@ -116,7 +115,8 @@ func (s *Orphans) Notes() []string {
 	if s.archived == 0 {
 		return s.notes
 	}
-	return append(slices.Clip(s.notes), archivedNote(textfmt.Count(s.archived, "unreferenced file")))
+	return append(slices.Clip(s.notes), "kept "+textfmt.Count(s.archived, "unreferenced file")+
+		" in an archive storage class, from which nothing can be copied to the trash; to delete such files, set orphans.grace_period to 0")
 }
 
 // isEstimate reports whether the caller only asks whether there is work.
@@ -258,7 +258,7 @@ func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 }
 
 // checkPlan runs the checks whose requests only a plan with files justifies. It stops on evidence of another
-// user or of incomplete references, and chooses the trash in doubt.
+// user or of incomplete references.
 func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
 	neighbors, err := s.searchCatalog(ctx, predecessors, ownership.Nearest)
 	if err != nil {
@@ -288,7 +288,6 @@ func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		}
 	}
 
-	s.notes = append(s.notes, s.opts.useTrashFor(cmp.Or(s.doubt, neighbors.Doubt))...)
 	if err := s.checkOrphanRatio(l); err != nil {
 		return err
 	}

@@ -69,7 +69,7 @@ func otherNameError(path string) error {
 }
 
 // checkAbsent returns ErrBroken if the head of a branch or tag lacks one of the absent files. If only older
-// snapshots lack files, as after a repair, nobody needs to act. That is a note and a doubt.
+// snapshots lack files, as after a repair, nobody needs to act. That is only a note.
 //
 // It returns a file that exists although it was absent, such as one behind a symbolic link, or "".
 func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]bool) (unlisted string, _ error) {
@@ -98,7 +98,6 @@ func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 	if inHistory.example != "" {
 		s.notes = append(s.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; run compactor check %s --all-snapshots",
 			textfmt.Count(inHistory.count, "file"), inHistory.example, name))
-		s.doubt = "older snapshots are missing files"
 	}
 	return cmp.Or(inHeads.unlisted, inHistory.unlisted), err
 }

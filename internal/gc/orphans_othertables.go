@@ -61,9 +61,6 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	var kept result.DroppedTables
 	var versions []*metadatafile.Outline
 	for _, p := range predecessors {
-		if !p.IsDeclared {
-			s.doubt = "another catalog may use a table that had this location"
-		}
 		if p.IsDeclared || s.opts.TrashDroppedTables && isIdle(p) && !hasGaps {
 			s.addMetadataFiles(l, p.Metadata)
 			continue
@@ -150,7 +147,6 @@ func (s *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 	unresolved := verdict.UnresolvedFiles()
 	s.rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
 	s.rep.Skipped = append(s.rep.Skipped, planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(s.tbl, unresolved)})
-	s.doubt = "another catalog may use " + unresolved[0]
 	return nil
 }
 

@@ -83,6 +83,7 @@ func (s *Orphans) Close(ctx context.Context) {
 	}
 	if s.rep.Deleted+s.rep.Failed+len(s.unanswered) > 0 {
 		s.rep.Trash.Run = s.trash.Run()
+		s.rep.Trash.Due = s.trash.Due()
 	}
 
 	mayBeDeleted := map[string]bool{}

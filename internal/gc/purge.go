@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 
 	users := &trashUsers{owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun, memory: o.Memory}
 	purged, err := trash.New(files, tbl).Purge(ctx, trash.PurgeOptions{
-		All: o.All, GracePeriod: o.trashPeriod(), DryRun: o.DryRun, Budget: o.Budget,
+		All: o.All, GracePeriod: cmp.Or(o.GracePeriod, trash.DefaultGracePeriod), DryRun: o.DryRun, Budget: o.Budget,
 		IsReferenced: func(path string) (bool, error) {
 			if o.DryRun && o.MetadataOnly {
 				return false, nil

@@ -16,6 +16,7 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/planner"
 	"compactor/internal/records"
@@ -72,6 +73,7 @@ type sweep struct {
 	log     zerolog.Logger
 	note    func(string) // see Cleanup.Notes
 	storage *store.FS
+	trash   *trash.Trash
 
 	gracePeriod time.Duration // 0 deletes files at once
 	expired     []table.Snapshot
@@ -115,9 +117,10 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	if err != nil {
 		return nil, err
 	}
+	c.trash = cmp.Or(c.trash, trash.New(storage, current))
 	s := &sweep{
 		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
-		guests: newGuestFiles(c.guests), note: c.note,
+		guests: newGuestFiles(c.guests), note: c.note, trash: c.trash,
 	}
 
 	var boundary []table.Snapshot
@@ -129,7 +132,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		s.isResumed = s.isResumed || r.isResumed
 		s.statistics = append(s.statistics, r.Statistics...)
 		s.recorded = append(s.recorded, r.Outside...)
-		s.gracePeriod = max(s.gracePeriod, c.gracePeriod(r))
+		s.gracePeriod = max(s.gracePeriod, r.GracePeriod, c.opts.GracePeriod)
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
 
@@ -150,19 +153,36 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	return s, err
 }
 
-// execute deletes the files, or moves them to bin if there is a grace period, and adds the counts to files. It
+// confirmTrash gives up the grace period if the job can never use the trash. Space must still be freed.
+func (s *sweep) confirmTrash(ctx context.Context) error {
+	if s.gracePeriod == 0 || s.opts.isForbidden(s.storage) {
+		return nil
+	}
+	err := s.trash.Probe(ctx, s.opts.DryRun)
+	if !errors.Is(err, trash.ErrUnavailable) {
+		return err
+	}
+	s.gracePeriod = 0
+	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(err))
+	return nil
+}
+
+// execute deletes the files, or moves them to the trash if there is a grace period, and adds the counts to files. It
 // reports whether no work remains for a later run.
-func (s *sweep) execute(ctx context.Context, bin *trash.Trash, files *result.FileSweep) (isComplete bool, _ error) {
+func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplete bool, _ error) {
 	if s.opts.isForbidden(s.storage) {
 		err := s.list(ctx, files)
 		files.Paths = nil
 		return err == nil, err
 	}
+	if err := s.confirmTrash(ctx); err != nil {
+		return false, err
+	}
 
 	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same
 	// holds for a manifest list. Passes are independent of each other.
 	s.lookups = maxLookups
-	d := &deletion{sweep: s, files: files, trash: bin}
+	d := &deletion{sweep: s, files: files}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
@@ -339,7 +359,6 @@ func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
 type deletion struct {
 	sweep      *sweep
 	files      *result.FileSweep
-	trash      *trash.Trash
 	overBudget bool
 	hasFailed  bool
 }
@@ -348,7 +367,10 @@ type deletion struct {
 func (d *deletion) delete(ctx context.Context, b batch) bool {
 	s, files := d.sweep, d.files
 	paths, complete := d.limitToBudget(ctx, b)
-	for chunk := range slices.Chunk(paths, deleteChunkSize) {
+
+	// Files are deleted only after their whole chunk is in the trash, so an interruption wastes that many copies.
+	weight := func(path string) int64 { return max(b.sizes[path], maxStagedBytes/deleteChunkSize) }
+	for chunk := range manifest.BatchesBySize(paths, maxStagedBytes, weight) {
 		if ctx.Err() != nil {
 			return false
 		}
@@ -364,27 +386,12 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 			}
 		}
 
-		var failures []store.DeleteFailure
-		if s.gracePeriod == 0 {
-			failures = s.storage.TryDelete(ctx, chunk)
-		} else {
-			failures = d.trash.Move(ctx, chunk, s.gracePeriod)
-			files.Trash.Run = d.trash.Run()
-		}
-
+		failures := d.dispose(ctx, chunk, b.sizes)
 		files.Deleted += len(chunk) - len(failures)
 		files.DeletedBytes += b.sizes.sum(chunk)
 		files.Left -= len(chunk)
 		for _, f := range failures {
-			size := b.sizes.sum([]string{f.Path})
-			files.DeletedBytes -= size
-			if errors.Is(f.Err, store.ErrArchived) { // It becomes an orphan, so that the cleanup can finish.
-				s.note(archivedNote("expired files"))
-				files.Planned--
-				files.PlannedBytes -= size
-				continue
-			}
-
+			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
 			files.Failed++
 			complete = false
 			d.hasFailed = true
@@ -398,6 +405,34 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 			Int("planned", files.Planned).Msg("unreachable files deleted")
 	}
 	return complete
+}
+
+// dispose moves files to the trash or deletes them, and returns the files that remain.
+func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
+	s, rep := d.sweep, &d.files.Trash
+	if s.gracePeriod == 0 {
+		return s.storage.TryDelete(ctx, paths)
+	}
+
+	var uncopyable []string
+	for _, f := range s.trash.Move(ctx, paths, s.gracePeriod) {
+		if errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores) {
+			uncopyable = append(uncopyable, f.Path)
+		} else {
+			failures = append(failures, f)
+		}
+	}
+	rep.Run = s.trash.Run()
+	rep.Due = s.trash.Due()
+
+	rep.Bypassed += len(uncopyable)
+	rep.BypassedBytes += sizes.sum(uncopyable)
+	for _, f := range s.storage.TryDelete(ctx, uncopyable) {
+		failures = append(failures, f)
+		rep.Bypassed--
+		rep.BypassedBytes -= sizes.sum([]string{f.Path})
+	}
+	return failures
 }
 
 // limitToBudget returns the paths that fit in the delete budget and reports whether all of them fit.

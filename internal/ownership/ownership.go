@@ -4,7 +4,7 @@
 //
 //   - Evidence of another user is an error that wraps outcome.ErrSkipped and says what to do. It stops the step.
 //   - A concrete doubt is a value: [Verdict.Unresolved] or [Neighbors.Doubt]. The step continues, but keeps
-//     the files in question or moves them to the trash.
+//     the files in question.
 //   - Otherwise the files are the table's own. [Checker.Notes] says what was not examined.
 //
 // [Checker.Check] examines storage, and [Checker.Search] the catalog. The rules are in

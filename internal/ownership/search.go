@@ -34,7 +34,7 @@ const (
 type Neighbors struct {
 	// SecondName is another catalog entry for the table that uses the same files, or "".
 	SecondName string
-	// Doubt says why such an entry may be hidden, or is "". Deleted files must then remain restorable.
+	// Doubt says why such an entry may be hidden, or is "".
 	Doubt string
 	// Gaps describes the tables that the search has not examined.
 	Gaps []string

@@ -45,8 +45,7 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return expired
 		}
-		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash)) +
-			sizeClause(files.DeletedBytes)
+		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash, files.DeletedBytes))
 		if files.LeftCode != 0 {
 			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
 		}

@@ -34,7 +34,7 @@ func orphansReason(s result.Step, err error) string {
 
 func orphansDeletedReason(s result.Step, err error) string {
 	r := s.Orphans
-	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " " + disposal(r.Trash) + sizeClause(r.Bytes) +
+	reason := countOfTotal(r.Deleted, r.Found, "orphan") + " " + disposal(r.Trash, r.Bytes) +
 		countClause("; kept %s referenced by concurrent commits", r.NewlyReferenced, "file")
 	switch {
 	case r.Left == 0:

@@ -18,7 +18,7 @@ func total(r result.Run) string {
 	}
 
 	changes := countClause(", %s compacted", t.FilesRead, "file") + countClause(", %s expired", t.SnapshotsExpired, "snapshot") +
-		countClause(", %s deleted", t.FilesDeleted, "file") + countClause(", %s moved to the trash", t.FilesTrashed, "file") +
+		countClause(", %s deleted", t.FilesDeleted, "file") + countClause(", %s moved to the trash", t.FilesTrashed, "file") + sizeClause(t.BytesTrashed) +
 		countClause(", %s restored", t.FilesRestored, "file")
 	if t.BytesFreed > 0 {
 		changes += ", " + textfmt.Bytes(t.BytesFreed) + " freed"

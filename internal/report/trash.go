@@ -8,12 +8,16 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// disposal says what has happened to dead files.
-func disposal(t result.Trash) string {
-	if t.IsUsed {
+// disposal says what has happened to dead files of the given total size.
+func disposal(t result.Trash, bytes int64) string {
+	switch {
+	case !t.IsUsed:
+		return "deleted" + sizeClause(bytes)
+	case t.Due.IsZero():
 		return "moved to the trash"
 	}
-	return "deleted"
+	return "moved to the trash" + sizeClause(bytes) + " until " + t.Due.Format(time.DateOnly) +
+		countClause(", except for %s in an archive or another store, whose deletion cannot be undone", t.Bypassed, "file") + sizeClause(t.BypassedBytes)
 }
 
 // plannedDisposal says what a dry run would do with dead files.

@@ -95,10 +95,10 @@ func (t *Totals) addPurge(trash Trash) { t.addDead(trash.Purged, trash.PurgedByt
 
 func (t *Totals) addDead(files int, bytes int64, trash Trash) {
 	if trash.IsUsed {
-		t.FilesTrashed += files
-		t.BytesTrashed += bytes
-	} else {
-		t.FilesDeleted += files
-		t.BytesFreed += bytes
+		t.FilesTrashed += files - trash.Bypassed
+		t.BytesTrashed += bytes - trash.BypassedBytes
+		files, bytes = trash.Bypassed, trash.BypassedBytes
 	}
+	t.FilesDeleted += files
+	t.BytesFreed += bytes
 }

@@ -8,7 +8,11 @@ import (
 
 // Trash describes how a step used a table's trash.
 type Trash struct {
-	Run string `json:"run,omitempty"` // names the files that the step moved to the trash
+	Run string    `json:"run,omitempty"` // names the files that the step moved to the trash
+	Due time.Time `json:"due,omitzero"`  // when their grace period ends
+	// Bypassed counts the step's files that were deleted at once, because they could not be copied to the trash.
+	Bypassed      int   `json:"bypassed,omitempty"`
+	BypassedBytes int64 `json:"bypassed_bytes,omitempty"`
 	Purge
 
 	IsUsed bool `json:"-"` // dead files are moved to the trash instead of being deleted

@@ -38,7 +38,7 @@ type Copy struct {
 // and local file systems with hard links keep it and return fs.ErrExist. Other stores replace it.
 func (f *FS) Copy(c Copy) error {
 	if !isSameStore(c.From, c.To) {
-		return PathError("copy", c.From, errDifferentStores)
+		return PathError("copy", c.From, ErrDifferentStores)
 	}
 	b, err := f.backend("copy", c.From)
 	if err = cmp.Or(err, f.CheckScope(c.From), f.CheckScope(c.To)); err != nil {
@@ -56,10 +56,10 @@ func (f *FS) Copy(c Copy) error {
 // ErrNotCopied is returned by Backend.Copy for an object that has to be downloaded instead.
 var ErrNotCopied = errors.New("the object store does not copy the object")
 
-var (
-	errDifferentStores      = errors.New("source and target are in different stores")
-	errDifferentCredentials = errors.New("source and target have different credentials")
-)
+// ErrDifferentStores means that an object cannot be copied to another kind of object store.
+var ErrDifferentStores = errors.New("source and target are in different stores")
+
+var errDifferentCredentials = errors.New("source and target have different credentials")
 
 // maxTransferBytes limits the total size of concurrent transfers, and thus their buffers. A larger object
 // is transferred alone.

@@ -129,7 +129,7 @@ func (f *FS) OpenTail(name string, size int64) (icebergio.File, string, error) {
 // probed only once.
 func (f *FS) CanCopy(from, to string) error {
 	if !isSameStore(from, to) {
-		return PathError("copy", from, errDifferentStores)
+		return PathError("copy", from, ErrDifferentStores)
 	}
 	if f.prefixOf(from) != f.prefixOf(to) {
 		return PathError("copy", from, errDifferentCredentials)

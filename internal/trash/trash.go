@@ -49,6 +49,7 @@ type Trash struct {
 	storage  *store.FS
 	location string // of the table
 
+	isProbed    bool
 	run         string // of the files that this value adds; empty before the first
 	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
 }
@@ -69,6 +70,12 @@ func (t *Trash) Location() string { return t.location }
 
 // Run returns the name of the run to which Add has added files, or "".
 func (t *Trash) Run() string { return t.run }
+
+// Due returns when the grace period of that run ends, or the zero time.
+func (t *Trash) Due() time.Time {
+	r, _ := parseRun(t.run)
+	return r.due()
+}
 
 // Dir returns the directory of the trash.
 func (t *Trash) Dir() string { return records.Dir(t.location) + "/trash" }
@@ -92,9 +99,11 @@ const unknownSize = -1
 // fixes the grace period of the run.
 func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.Duration) (map[string]error, error) {
 	if t.run == "" {
-		if err := t.startRun(ctx, files[0].Path, gracePeriod); err != nil {
+		if err := t.Probe(ctx, false); err != nil {
 			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.Dir(), err)
 		}
+		t.run = newRunName(time.Now(), gracePeriod)
+		t.isVersioned = t.storage.WithContext(ctx).CanReadVersions(files[0].Path)
 	}
 
 	causes := make([]error, len(files))
@@ -144,37 +153,37 @@ func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Durat
 	return append(failures, t.storage.TryDelete(ctx, added)...)
 }
 
-// CanList reports whether the job can list the trash. If it cannot, files that are added could be neither
-// restored nor purged.
-func (t *Trash) CanList(ctx context.Context) (bool, error) {
-	_, err := t.storage.WithContext(ctx).ListDirs(t.Dir())
-	if store.CannotList(err) {
-		return false, nil
-	}
-	return err == nil, err
-}
+// ErrUnavailable means that the store or the credentials never let this job use the trash.
+var ErrUnavailable = errors.New("no trash is possible")
 
-// startRun names the run, and tests that the trash can be written and emptied. Without permission to delete,
-// every run would otherwise copy the same files again.
-func (t *Trash) startRun(ctx context.Context, example string, gracePeriod time.Duration) error {
+// Probe tests that the trash can be listed and, unless readOnly is true, written and emptied. Without a listing, files
+// could be neither restored nor purged. Without deletes, every run would copy the same files again. A lasting
+// rejection of the listing or the write wraps ErrUnavailable.
+func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
+	storage := t.storage.WithContext(ctx)
 	probe := t.Dir() + "/probe"
-	if err := t.storage.CheckScope(probe); err != nil {
+	if err := storage.CheckScope(probe); err != nil || t.isProbed {
 		return err
 	}
 
-	storage := t.storage.WithContext(ctx)
-	run := newRunName(time.Now(), gracePeriod)
-	err := storage.WriteFile(probe, nil)
+	_, err := storage.ListDirs(t.Dir())
+	if err == nil && !readOnly {
+		err = storage.WriteFile(probe, nil)
+	}
+	if store.CannotList(err) && !store.IsMisconfigured(err) {
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	if readOnly {
+		return err
+	}
+
 	if err == nil {
 		err = storage.Remove(probe)
 	}
-	if err != nil {
+	if t.isProbed = err == nil; !t.isProbed {
 		t.discard(ctx, []string{probe})
-		return err
 	}
-	t.run = run
-	t.isVersioned = storage.CanReadVersions(example)
-	return nil
+	return err
 }
 
 // addFile copies a file, or returns its version if deleting the file will keep that version.

@@ -35,8 +35,9 @@ type ExpireOptions struct {
 
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool `key:"defaults.expire.keep_files"`
-	// UseTrash moves the files to the table's trash for the policy's orphans.grace_period, instead of deleting them at once.
-	UseTrash bool `key:"defaults.expire.use_trash"`
+	// UseTrash moves the files to the table's trash for the policy's orphans.grace_period, which is the default.
+	// new(false) deletes them at once.
+	UseTrash *bool `key:"defaults.expire.use_trash"`
 	// Locations are directories outside the table's own in which files of expired snapshots may be deleted.
 	Locations []string
 	// CleanExpiredMetadata also removes unused schemas and partition specs.
@@ -92,14 +93,15 @@ func newExpireResult(s result.Step) ExpireResult {
 }
 
 // Expire removes old snapshots and refs from a table's metadata in one commit under the table's
-// claim. After releasing the claim, it deletes the files that only those snapshots referenced.
+// claim. After releasing the claim, it moves the files that only those snapshots referenced to the trash, and deletes
+// the files of the trash whose grace period has ended.
 //
 // A crash before the commit changes nothing. A crash after it leaves unreachable files, which the next call deletes.
 // No file is deleted if the commit outcome is unknown, or if the commit dropped a concurrently created ref.
 //
 // The error wraps ErrSkipped if gc.enabled is false, the table shares files with Nessie branches or
-// another catalog entry, or a requested snapshot is in use. It wraps ErrPartial if snapshots expired
-// but their files remain.
+// another catalog entry, or a requested snapshot is in use. It wraps ErrBroken if a live file is missing, and
+// ErrPartial if snapshots expired but their files remain.
 func (m *Maintainer) Expire(ctx context.Context, ident table.Identifier, o ExpireOptions) (ExpireResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newExpireResult(rep), err

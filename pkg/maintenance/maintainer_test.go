@@ -153,7 +153,7 @@ func TestOptions_TagsNameKeys(t *testing.T) {
 	setTagged := func(options any) {
 		for field, value := range reflect.ValueOf(options).Elem().Fields() {
 			if field.Tag.Get("key") != "" {
-				samples := map[reflect.Kind]any{reflect.String: "\n", reflect.Bool: true}
+				samples := map[reflect.Kind]any{reflect.String: "\n", reflect.Bool: true, reflect.Pointer: new(true)}
 				value.Set(reflect.ValueOf(cmp.Or(samples[value.Kind()], 2)).Convert(field.Type))
 			}
 		}
@@ -179,7 +179,7 @@ func TestApply_OptionsStayWithTheirStep(t *testing.T) {
 	m := newMaintainer(t, newOrders(t, nil), maintenance.Config{})
 	rep, err := m.Apply(t.Context(), maintenance.Tables{All: true},
 		maintenance.CompactOptions{},
-		maintenance.ExpireOptions{OlderThan: maintenance.Zero, UseTrash: true},
+		maintenance.ExpireOptions{OlderThan: maintenance.Zero},
 		maintenance.OrphanOptions{GracePeriod: maintenance.Zero},
 		maintenance.ManifestsOptions{Branch: "absent"})
 	require.ErrorIs(t, err, maintenance.ErrInvalid)
