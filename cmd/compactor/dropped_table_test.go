@@ -3,9 +3,13 @@ package main
 import (
 	"context"
 	"net/http"
+	"os"
+	"strings"
 	"testing"
 
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
+	"github.com/google/uuid"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/storetest"
@@ -59,11 +63,11 @@ func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 
 	r := f.orphans()
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
-	uuid := old.Metadata().TableUUID().String()
-	require.Contains(t, r.stdout, uuid)
+	id := old.Metadata().TableUUID().String()
+	require.Contains(t, r.stdout, id)
 	require.Subset(t, f.objects(), oldObjects)
 
-	r = f.orphans("--dropped-table", uuid)
+	r = f.orphans("--dropped-table", id)
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	require.Equal(t, len(oldObjects), r.orphanStep(t).Orphans.Deleted)
 	require.NotSubset(t, f.objects(), oldObjects[:1])
@@ -72,4 +76,45 @@ func TestOrphans_DroppedTableAtSameLocation(t *testing.T) {
 	r = f.orphans()
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	require.Equal(t, 2, f.orphans("--dropped-table", "events").code, "--dropped-table requires a UUID")
+}
+
+func TestOrphans_VersionWithoutSnapshotsOwnsNoFiles(t *testing.T) {
+	t.Parallel()
+	f := newScheduledTable(t)
+	const policy = "COMPACTOR_DEFAULTS_ORPHANS_TRASH_DROPPED_TABLES"
+	dir := f.dir()
+	empty := f.CreateTable(table.Identifier{"ns", "other"}, icebergcatalog.WithLocation(f.Load().Location()))
+	inFlight := f.write("data/uncommitted.parquet")
+
+	// PyIceberg's create_table_if_not_exists leaves such a file on every call.
+	leftovers := []string{strings.TrimPrefix(empty.MetadataLocation(), "file://")}
+	contents, err := os.ReadFile(leftovers[0])
+	require.NoError(t, err)
+	for range 200 {
+		id := uuid.NewString()
+		path := dir + "/metadata/00000-" + id + ".metadata.json"
+		writeTextFile(t, path, strings.ReplaceAll(string(contents), empty.Metadata().TableUUID().String(), id))
+		leftovers = append(leftovers, path)
+	}
+	f.AgeAllFiles()
+
+	// An empty table that is in the catalog loses nothing.
+	for _, value := range []string{"true", "false"} {
+		f.cli.env[policy] = value
+		require.Contains(t, f.run(3, "orphans ns.events"), "table ns.other also stores files")
+		require.FileExists(t, inFlight)
+	}
+
+	f.drop("ns", "other")
+	require.NotRegexp(t, "dropped|another", f.run(0, "orphans ns.events --grace-period 0"))
+	require.NoFileExists(t, inFlight)
+	f.requireMaintained()
+	require.NotContains(t, f.run(0, "check --all"), "metadata.json")
+	require.Subset(t, f.AllFiles(), leftovers)
+
+	f.cli.env[policy] = "true"
+	f.run(0, "orphans ns.events")
+	for _, path := range leftovers {
+		require.NoFileExists(t, path)
+	}
 }

@@ -61,7 +61,11 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	var kept result.DroppedTables
 	var versions []*metadatafile.Outline
 	for _, p := range predecessors {
-		if p.IsDeclared || s.opts.TrashDroppedTables && isIdle(p) && !hasGaps {
+		isDropped := p.IsDeclared || s.opts.TrashDroppedTables && isIdle(p) && !hasGaps
+		if p.IsEmpty && !isDropped {
+			continue // Its metadata file stays, because a catalog may point at it.
+		}
+		if isDropped {
 			s.addMetadataFiles(l, p.Metadata)
 			continue
 		}

@@ -37,7 +37,7 @@ type Listing struct {
 type OtherTables struct {
 	// Nested maps the directories that only other tables use to a metadata file of each.
 	Nested map[string]*metadatafile.Header
-	// Predecessors had the table's location before it was created.
+	// Predecessors had the table's location before it was created, or are empty.
 	Predecessors []*Predecessor
 }
 
@@ -47,6 +47,10 @@ type Predecessor struct {
 	Metadata   []store.Object          // all of its metadata files
 	Versions   []*metadatafile.Outline // the versions without a successor; nil if IsDeclared
 	IsDeclared bool                    // the operator has declared it as dropped
+
+	// IsEmpty means that its only version has no snapshots, so it owns no other files and can be of any age. A
+	// failed attempt to create a table that exists leaves such a version.
+	IsEmpty bool
 }
 
 // DroppedTablesCommand returns the command with which the operator declares tables as dropped.
@@ -91,7 +95,8 @@ func (o *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *tab
 			if p.Versions, lastWriteMs, err = readHeads(files, other.files); err != nil {
 				return found, err
 			}
-			if precedes(p.Versions, lastWriteMs, tbl) {
+			p.IsEmpty = len(p.Metadata) == 1 && len(p.Versions) == 1 && len(p.Versions[0].Snapshots) == 0
+			if p.IsEmpty || precedes(p.Versions, lastWriteMs, tbl) {
 				found.Predecessors = append(found.Predecessors, p)
 			} else {
 				sharing = append(sharing, other.newest)
