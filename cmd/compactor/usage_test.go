@@ -210,14 +210,14 @@ tables:
 // config validate and config show warn about misspelled environment variables.
 func TestConfig_WarnsAboutUnknownVariables(t *testing.T) {
 	t.Parallel()
-	env := map[string]string{"COMPACTOR_CATALOG_URI": "http://lake", "COMPACTOR_CLAIM_MODE": "none", "COMPACTOR_DEFAULTS_COMPACT_WEHRE": "id > 3"}
+	env := map[string]string{"COMPACTOR_CATALOG_URI": "http://lake", "COMPACTOR_CLAIM_MODE": "none", "COMPACTOR_CATALOG_WAERHOUSE": "lake"}
 	for _, command := range []string{"validate", "show"} {
 		var stdout, stderr strings.Builder
 		require.NoError(t, run(t.Context(), cmdline.Env{
 			Args: []string{"compactor", "config", command}, Environ: slices.Collect(maps.Keys(env)),
 			Getenv: func(k string) (string, bool) { v, ok := env[k]; return v, ok }, Stdout: &stdout, Stderr: &stderr,
 		}))
-		require.Contains(t, stderr.String(), "COMPACTOR_DEFAULTS_COMPACT_WEHRE: unknown variable is ignored", command)
+		require.Contains(t, stderr.String(), "COMPACTOR_CATALOG_WAERHOUSE: unknown variable is ignored", command)
 	}
 }
 

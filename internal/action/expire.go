@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/result"
@@ -34,6 +36,7 @@ func Expire(request expire.Options) runner.Step {
 			}
 			if len(o.SnapshotIDs) == 0 {
 				rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepExpire)...)
+				rep.Expire.Retention = maxSnapshotAge(t).String()
 			}
 			return explained(t, rep, err)
 		},
@@ -74,4 +77,14 @@ func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 		return expire.Forecast{BlockedBy: expire.InvalidRetention}
 	}
 	return expire.NewForecast(branchview.Main(t.Table), retention(t.Policy), now)
+}
+
+// maxSnapshotAge returns the retention of main. The branch's own setting overrides the policy.
+func maxSnapshotAge(t runner.Target) config.Duration {
+	for name, ref := range branchview.Main(t.Table).Metadata().Refs() {
+		if name == table.MainBranch && ref.MaxSnapshotAgeMs != nil {
+			return config.Duration(time.UnixMilli(*ref.MaxSnapshotAgeMs).Sub(time.UnixMilli(0))) // Sub does not overflow.
+		}
+	}
+	return t.Policy.Expire.OlderThan
 }

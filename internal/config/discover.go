@@ -17,8 +17,6 @@ import (
 	"compactor/internal/catalog/sql"
 )
 
-const nativeFileName = "compactor.yaml"
-
 // Discovery describes the configuration that Load found without being given its path.
 // See docs/adr/0015-configuration-discovery.md.
 type Discovery struct {
@@ -119,7 +117,7 @@ func (f *file) hasCatalog() bool {
 	return f.format == FormatColdFront || f.settings[keyCatalogURI].raw != "" || needsNoURI(f.settings[keyCatalogType].raw)
 }
 
-// discoverNative reads the first compactor.yaml in the working and user configuration directories.
+// discoverNative reads the first compactor.yaml or .yml in the working and user configuration directories.
 func (m *merger) discoverNative() error {
 	dirs := []string{m.src.WorkDir}
 	if xdg, _ := m.env("XDG_CONFIG_HOME"); filepath.IsAbs(xdg.raw) {
@@ -128,7 +126,7 @@ func (m *merger) discoverNative() error {
 		dirs = append(dirs, filepath.Join(home.raw, ".config", "compactor"))
 	}
 
-	path, raw, err := m.readFirst(nativeFileName, dirs...)
+	path, raw, err := m.readFirst([]string{"compactor.yaml", "compactor.yml"}, dirs...)
 	if path == "" {
 		return err
 	}
@@ -148,25 +146,32 @@ func (m *merger) discoverNative() error {
 	return nil
 }
 
-// readFirst returns the first nonempty file with the given name in dirs. The path is empty if there is
+// readFirst returns the first nonempty file with one of the names in dirs. The path is empty if there is
 // none. An unreadable file is an error, because the next one may describe another catalog.
-func (m *merger) readFirst(name string, dirs ...string) (string, []byte, error) {
+func (m *merger) readFirst(names []string, dirs ...string) (found string, contents []byte, _ error) {
 	for _, dir := range dirs {
-		path := filepath.Join(dir, name)
-		if dir == "" || slices.Contains(m.cfg.Discovery.searched, path) {
-			continue
-		}
-		m.cfg.Discovery.searched = append(m.cfg.Discovery.searched, path)
+		for _, name := range names {
+			path := filepath.Join(dir, name)
+			if dir == "" || slices.Contains(m.cfg.Discovery.searched, path) {
+				continue
+			}
+			m.cfg.Discovery.searched = append(m.cfg.Discovery.searched, path)
 
-		raw, err := m.src.ReadFile(path)
-		switch {
-		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-		case errors.Is(err, fs.ErrPermission) && (m.catalogIdentified() || m.src.requiresColdFront()):
-			m.file.warnings.add("", Origin{}, "ignoring a configuration path: %v", err)
-		case err != nil:
-			return "", nil, fmt.Errorf("%w; make the file readable, or use -c FILE", err)
-		case len(raw) > 0:
-			return path, raw, nil
+			raw, err := m.src.ReadFile(path)
+			switch {
+			case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
+			case errors.Is(err, fs.ErrPermission) && (m.catalogIdentified() || m.src.requiresColdFront()):
+				m.file.warnings.add("", Origin{}, "ignoring a configuration path: %v", err)
+			case err != nil:
+				return "", nil, fmt.Errorf("%w; make the file readable, or use -c FILE", err)
+			case len(raw) > 0 && found != "":
+				return "", nil, fmt.Errorf("both %s and %s exist; remove one, or use -c FILE", found, path)
+			case len(raw) > 0:
+				found, contents = path, raw
+			}
+		}
+		if found != "" {
+			return found, contents, nil
 		}
 	}
 	return "", nil, nil

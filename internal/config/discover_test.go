@@ -75,6 +75,22 @@ func TestDiscovery_SearchOrder(t *testing.T) {
 	}
 }
 
+func TestDiscovery_ReadsBothExtensions(t *testing.T) {
+	t.Parallel()
+	const contents = "{catalog: {uri: 'http://h'}, defaults: {expire: {older_than: 90d}}}"
+	m := machine{files: stringMap{}}
+	for _, base := range []string{"/home/.config/compactor/compactor", "/cwd/compactor"} {
+		m.files[base+".yml"] = contents
+		c := m.mustLoad(t)
+		assert.Equal(t, base+".yml", c.Path)
+		assert.Equal(t, "90d", c.Defaults.Expire.OlderThan.String())
+
+		m.files[base+".yaml"] = contents
+		_, err := m.load()
+		require.ErrorContains(t, err, "both "+base+".yaml and "+base+".yml exist")
+	}
+}
+
 func TestDiscovery_SelectsCatalog(t *testing.T) {
 	t.Parallel()
 	const two = "Catalog:\n  A: {URI: 'http://a'}\n  b: {uri: 'http://b'}\n"

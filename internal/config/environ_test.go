@@ -25,3 +25,9 @@ func TestLoad_WarnsAboutUnknownVariables(t *testing.T) {
 		"environment COMPACTOR_ZZZZZZZZZZZZ: unknown variable is ignored",
 	}, mustLoad(t, s).Warnings)
 }
+
+func TestLoad_RejectsUnknownPolicyVariable(t *testing.T) {
+	t.Parallel()
+	_, err := machine{env: stringMap{"COMPACTOR_CATALOG_URI": "http://h", "COMPACTOR_DEFAULTS_EXPIRE_OLDERTHAN": "90d"}}.load()
+	assert.ErrorContains(t, err, "COMPACTOR_DEFAULTS_EXPIRE_OLDERTHAN: unknown variable; did you mean COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN?")
+}

@@ -22,7 +22,7 @@ type Source struct {
 	// A variable that is set but empty supplies no value.
 	Env func(string) (string, bool)
 	// Environ lists the environment as names or NAME=value pairs. Unknown COMPACTOR_ variables in it
-	// produce warnings.
+	// produce warnings, or errors if they start with COMPACTOR_DEFAULTS_.
 	Environ []string
 	// Flags are the values given on the command line, by key ("claim.mode",
 	// "defaults.compact.target_file_size"). Secrets are not allowed.
@@ -269,7 +269,7 @@ func (m *merger) deriveDefaults() {
 // collectWarnings records settings that are valid but probably unintended.
 func (m *merger) collectWarnings() {
 	c, warnings := m.cfg, m.file.warnings
-	m.warnUnknownVariables(&warnings)
+	m.checkVariables(&warnings)
 	const properties = "catalog.properties"
 	for _, name := range slices.Sorted(maps.Keys(c.Catalog.Properties)) {
 		if o := c.origins[properties]; o.Kind == FromFile && isSecretProperty(name) {
@@ -293,8 +293,9 @@ func (m *merger) collectWarnings() {
 	}
 }
 
-// warnUnknownVariables warns about unknown COMPACTOR_ variables, which are probably misspelled.
-func (m *merger) warnUnknownVariables(warnings *Violations) {
+// checkVariables warns about unknown COMPACTOR_ variables, which are probably misspelled. An unknown policy
+// variable is a violation, because the default may delete files that it was meant to keep.
+func (m *merger) checkVariables(warnings *Violations) {
 	// These variables are used by the command line, scripts and tests, or are set by Kubernetes for a
 	// service named compactor.
 	known := []string{
@@ -310,7 +311,11 @@ func (m *merger) warnUnknownVariables(warnings *Violations) {
 		name, _, _ = strings.Cut(name, "=")
 		hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 		s, set := m.env(name)
-		if set && strings.HasPrefix(name, envPrefix) && !slices.Contains(known, name) && !slices.ContainsFunc(ignoredPrefixes, hasPrefix) {
+		switch {
+		case !set || slices.Contains(known, name):
+		case hasPrefix(envPrefix + "DEFAULTS_"):
+			m.violations.add("", s.origin, "unknown variable%s", didYouMean("", name, known))
+		case hasPrefix(envPrefix) && !slices.ContainsFunc(ignoredPrefixes, hasPrefix):
 			warnings.add("", s.origin, "unknown variable is ignored%s", didYouMean("", name, known))
 		}
 	}

@@ -32,7 +32,7 @@ type pyCatalog struct {
 func (m *merger) discoverPyIceberg() error {
 	pyHome, _ := m.env("PYICEBERG_HOME")
 	home, _ := m.env("HOME")
-	path, raw, err := m.readFirst(pyIcebergFileName, pyHome.raw, home.raw, m.src.WorkDir)
+	path, raw, err := m.readFirst([]string{pyIcebergFileName}, pyHome.raw, home.raw, m.src.WorkDir)
 	if err != nil {
 		return err
 	}

@@ -36,6 +36,9 @@ func Explain(s *result.Step, name string, err error) error {
 		s.Notes = append(s.Notes, advice)
 	}
 	reason := reasonOf(*s, err)
+	if err == nil && s.Expire != nil && s.Expire.Retention != "" {
+		reason += "; retention " + s.Expire.Retention
+	}
 	s.Reason = reason + expireNotes(s.Expire)
 
 	switch {

@@ -23,6 +23,8 @@ type Expire struct {
 	Skipped   string            `json:"skip_reason,omitempty"`
 
 	Kept OldSnapshots `json:"-"`
+	// Retention is the maximum age of snapshots on main, such as "5d". It is empty if snapshots were selected by ID.
+	Retention string `json:"-"`
 	// MetadataErr is the catalog's response if it cannot remove schemas and specs.
 	MetadataErr error `json:"-"`
 }
