@@ -3,10 +3,10 @@ package repair
 import (
 	"context"
 	"path"
-	"strings"
 
 	"compactor/internal/check"
 	"compactor/internal/store"
+	"compactor/internal/tablepath"
 )
 
 // findEmptyDirs reports for the local directory of each missing file whether no file is visible in it.
@@ -34,10 +34,9 @@ func hasFiles(ctx context.Context, files *store.FS, dir string) bool {
 // Unlike a wrong bucket, an unmounted volume reports its files as not found. The table's own location is
 // exempt: if that is unavailable, the table does not load or too many files are missing.
 func (p *plan) unmountedDir() string {
-	location := strings.TrimRight(p.tbl.Location(), "/") + "/"
 	for _, f := range p.fixed {
 		dir, _ := path.Split(f.File)
-		if len(f.Entries) > 0 && p.planner.emptyDirs[dir] && !strings.HasPrefix(dir, location) {
+		if len(f.Entries) > 0 && p.planner.emptyDirs[dir] && !tablepath.IsUnderAny(dir, []string{p.tbl.Location()}) {
 			return dir
 		}
 	}

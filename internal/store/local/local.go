@@ -164,9 +164,9 @@ func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[
 				return unwrapPathError(err)
 			}
 
-			// An empty relative path means that the prefix is a file, not a directory.
-			rel := strings.TrimPrefix(strings.TrimPrefix(p, root), "/")
-			if d.IsDir() || rel == "" || !strings.HasPrefix(rel, namePrefix) {
+			// WalkDir cleans p, so root need not be a prefix of it. The path "." means that root is a file.
+			rel, _ := filepath.Rel(root, p) // It cannot fail for a path below root.
+			if d.IsDir() || rel == "." || !strings.HasPrefix(rel, namePrefix) {
 				return nil
 			}
 
