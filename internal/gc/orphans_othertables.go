@@ -45,11 +45,16 @@ func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metada
 // planPredecessors adds the metadata files of dropped tables to the plan, which already has their other files. If
 // neither the operator nor the policy gives such a table up, it takes its files out of the plan and reports their size.
 func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
-	// Only a search without gaps shows that a table was dropped and not renamed.
+	// Only a fresh search without gaps shows that a table was dropped and not renamed. It loads every table, so it
+	// comes last: the run's index is enough to show that files must stay.
 	isIdle := func(p *ownership.Predecessor) bool { return l.isOld(p.Metadata[0]) }
+	hasDeclared := slices.ContainsFunc(predecessors, func(p *ownership.Predecessor) bool { return p.IsDeclared })
 	hasGaps := false
-	if s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle) && !s.isEstimate() {
-		for _, scope := range []ownership.Scope{ownership.Nearest, ownership.Complete} {
+	if mayTrash := hasDeclared || s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle); mayTrash && !s.isEstimate() {
+		for _, scope := range []ownership.Scope{ownership.Nearest, ownership.Complete, ownership.Fresh} {
+			if scope == ownership.Fresh && hasGaps && !hasDeclared {
+				break
+			}
 			neighbors, err := s.searchCatalog(ctx, predecessors, scope)
 			if err != nil {
 				return err

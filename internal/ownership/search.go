@@ -28,6 +28,7 @@ type Scope int
 const (
 	Nearest  Scope = iota // a small catalog, or the nearest tables of a large one and all that the Index knows
 	Complete              // every table
+	Fresh                 // every table, listed and loaded again, because the Index may predate a rename
 )
 
 // Neighbors is what a search has learned about the other tables of the catalog.
@@ -51,6 +52,9 @@ const SecondNameFix = "if both names are needed, or one is a link to the other, 
 
 // Search looks for other users of tbl's files in the catalog. It fails only if ctx ends.
 func (x *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
+	if scope == Fresh {
+		return new(Index).Search(ctx, cat, tbl, Complete)
+	}
 	n, err := x.search(ctx, cat, tbl.Identifier(), scope)
 	if err != nil {
 		return nil, fmt.Errorf("search the catalog for tables that share files with %s: %w", tablename.Of(tbl), err)
