@@ -36,7 +36,7 @@ func (c *Catalog) ownDirs(tbl *table.Table, config store.Config) []string {
 	})
 
 	anchor, isStandard := strings.CutSuffix(tablepath.ParseDir(tablepath.Parent(tbl.MetadataLocation())).String(), "/metadata")
-	if isStandard && tablepath.ParseDir(anchor) == tablepath.ParseDir(tbl.Location()) {
+	if isStandard && tablepath.ParseDir(anchor) == tablepath.ParseDir(tbl.Location()) && !store.IsAmbiguous(tbl.MetadataLocation()) {
 		dirs = append(dirs, tbl.Location())
 	}
 	return dirs

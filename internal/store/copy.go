@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 
 	icebergio "github.com/apache/iceberg-go/io"
 )
@@ -46,7 +47,10 @@ func (f *FS) Copy(c Copy) error {
 	}
 
 	if f.prefixOf(c.From) == f.prefixOf(c.To) {
-		if err := b.Copy(f.ctx, c); !errors.Is(err, ErrNotCopied) {
+		// A bucket policy or a remote signer may permit reads and writes, but no server-side copies.
+		err := b.Copy(f.ctx, c)
+		isDenied := IsUnsigned(err) || HTTPStatus(err) == http.StatusForbidden && !errors.Is(err, ErrArchived)
+		if !isDenied && !errors.Is(err, ErrNotCopied) {
 			return PathError("copy", c.From, err)
 		}
 	}

@@ -38,17 +38,14 @@ func (f *FS) CheckScope(location string) error {
 	}
 
 	err := ErrOutOfScope
+	if IsAmbiguous(location) {
+		return PathError("change", location, err)
+	}
 	root, key := SplitLocation(location)
 	for _, dir := range f.scope {
 		dirRoot, dirKey := SplitLocation(dir)
 		dirKey = strings.TrimRight(dirKey, "/")
 		if dir == "" || root != dirRoot || dirKey != "" && !strings.HasPrefix(key+"/", dirKey+"/") {
-			continue
-		}
-
-		// Some servers resolve dot segments, and take a backslash for a separator. A local key is already clean.
-		relative := "/" + strings.ReplaceAll(strings.TrimPrefix(location, dir), `\`, "/") + "/"
-		if strings.Contains(relative, "/../") || strings.Contains(key, "/./") {
 			continue
 		}
 
@@ -64,10 +61,32 @@ func (f *FS) CheckScope(location string) error {
 	return PathError("change", location, err)
 }
 
+// IsAmbiguous reports whether a dot segment may lead to another file than the one that SplitLocation names.
+func IsAmbiguous(location string) bool {
+	if !IsLocal(location) {
+		// Some servers resolve dot segments, and take a backslash for a separator.
+		spelled := strings.ReplaceAll(location, `\`, "/") + "/"
+		return strings.Contains(spelled, "/../") || strings.Contains(spelled, "/./")
+	}
+
+	// After a symbolic link, ".." leads to the parent of its target.
+	for i := strings.LastIndex(location+"/", "/../"); i > 0; i = strings.LastIndex(location[:i+1], "/../") {
+		if _, key := SplitLocation(location[:i]); isSymlink("/" + key) {
+			return true
+		}
+	}
+	return false
+}
+
+func isSymlink(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode()&fs.ModeSymlink != 0
+}
+
 // findLinkedParent returns a symbolic link among the directories between dir and file, or "".
 func findLinkedParent(dir, file string) string {
 	for parent := path.Dir(file); len(parent) > len(dir); parent = path.Dir(parent) {
-		if info, err := os.Lstat(parent); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		if isSymlink(parent) {
 			return parent
 		}
 	}

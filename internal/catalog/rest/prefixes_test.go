@@ -56,7 +56,7 @@ func TestStorageConfig_UsesAndRenewsLongestPrefix(t *testing.T) {
 	})
 	o := catalogtest.LakeOptions(lake, proxy.URL)
 	o.Storage.S3 = store.S3Options{Endpoint: lake.S3Endpoint}
-	files := tableFileIO(t, catalogtest.Load(t, catalogtest.Open(t, o), created.Identifier()))
+	files := tableFileIO(t, catalogtest.Load(t, catalogtest.Open(t, o), created.Identifier())).WithScope(home, data)
 
 	source := strings.Replace(data, "s3:", "s3a:", 1) + "/dir/a"
 	require.NoError(t, files.WriteFile(source, []byte("rows")))

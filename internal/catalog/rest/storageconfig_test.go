@@ -81,6 +81,24 @@ func TestStorageConfig_IgnoresTableProperties(t *testing.T) {
 	}
 }
 
+func TestStorageConfig_OnlyVendedCredentialsOpenWritePaths(t *testing.T) {
+	for name, options := range map[string]testenv.LakekeeperOptions{"vended credentials": {}, "remote signing": {RemoteSigning: true}} {
+		t.Run(name, func(t *testing.T) {
+			lake := testenv.NewLakekeeper(t, options)
+			o := catalogtest.LakeOptions(lake, lake.CatalogURI)
+			withOwnKeys := catalogtest.Open(t, o)
+			ident := catalogtest.CreateTable(t, withOwnKeys, lake.Namespace, "t")
+			require.NoError(t, setOwnerProperties(t, withOwnKeys, ident, iceberg.Properties{table.WriteDataPathKey: "s3://other", "write.folder-storage.path": "gs://other"}))
+			require.ErrorIs(t, tableFileIO(t, catalogtest.Load(t, withOwnKeys, ident)).CheckScope("s3://other/a"), store.ErrOutOfScope)
+
+			o.Storage.S3 = store.S3Options{}
+			files := tableFileIO(t, catalogtest.Load(t, catalogtest.Open(t, o), ident))
+			require.NoError(t, files.CheckScope("s3://other/a"))
+			require.ErrorIs(t, files.CheckScope("gs://other/a"), store.ErrOutOfScope, "the job's own identity would apply")
+		})
+	}
+}
+
 func TestStorageConfig_SQLCommitIgnoresTableProperties(t *testing.T) {
 	lake := testenv.SharedLake(t)
 	attacker := testenv.NewProxy(t, lake.S3Endpoint)
@@ -111,7 +129,7 @@ func TestStorageConfig_RemoteTableCannotAccessLocalFiles(t *testing.T) {
 		_, err := files.ReadFile(prefix + path)
 		require.ErrorIs(t, err, fs.ErrPermission)
 		require.ErrorIs(t, files.WriteFile(prefix+path, nil), fs.ErrPermission)
-		_, err = files.DeleteFiles(t.Context(), []string{prefix + path})
+		_, err = files.WithoutScope().DeleteFiles(t.Context(), []string{prefix + path})
 		require.ErrorIs(t, err, fs.ErrPermission)
 	}
 	require.FileExists(t, path)

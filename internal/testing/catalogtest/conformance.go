@@ -161,7 +161,7 @@ func (c conformance) checkRepoint(t *testing.T) {
 	if !c.catalog.IsMetastore() {
 		require.ErrorIs(t, c.catalog.Repoint(t.Context(), lost, target), catalog.ErrLoadsThroughServer)
 	}
-	require.NoError(t, c.catalog.Files(t.Context(), lost).Remove(lost))
+	require.NoError(t, c.catalog.Files(t.Context(), lost).WithoutScope().Remove(lost))
 
 	err = c.catalog.Repoint(t.Context(), c.base.MetadataLocation(), target)
 	require.Equal(t, catalog.Conflict, catalog.Classify(err), "%v", err)
