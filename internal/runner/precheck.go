@@ -116,6 +116,7 @@ func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory i
 	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
+	ctx = t.Runner.WithLocations(ctx, t.Table.Identifier())
 	t.hint = new(hint)
 	out := result.Table{Table: t.Name}
 	for _, st := range j.Steps {
