@@ -132,11 +132,13 @@ func searchTrashes(ctx context.Context, files *store.FS, own *trash.Trash, name 
 
 	copies := map[string]Copy{}
 	for _, t := range trashes {
-		if search.Failed {
+		if search.Failed || len(copies) == len(missing) {
 			break
 		}
 		found, err := t.Find(ctx, missing)
-		search.add(err, store.CannotList(err))
+		if isDeniedParent := t != own && store.CannotList(err) && tablepath.IsUnderAny(own.Location(), []string{t.Location()}); !isDeniedParent {
+			search.add(err, store.CannotList(err))
+		}
 
 		owner := textfmt.ShellQuote(name)
 		if t != own {
@@ -150,17 +152,17 @@ func searchTrashes(ctx context.Context, files *store.FS, own *trash.Trash, name 
 	return copies, search
 }
 
-// otherLocations returns the possible locations of the tables from which files were imported: the directories above
-// the files that are outside location. Orphan removal in such a table does not know about the import.
+// otherLocations returns the possible locations of other tables whose maintenance may have taken the files: the
+// directories above them, apart from those in location.
 func otherLocations(files []string, location string) []string {
 	dirs := map[string]bool{}
 	for _, file := range files {
 		p := tablepath.Parse(file)
-		if p.IsUnder(tablepath.ParseDir(location)) || !strings.HasSuffix(file, p.Key) {
+		if !strings.HasSuffix(file, p.Key) {
 			continue
 		}
 		for i := len(file) - len(p.Key); i < len(file); i++ {
-			if isPartition := strings.Contains(path.Base(file[:i]), "="); file[i] == '/' && !isPartition {
+			if isPartition := strings.Contains(path.Base(file[:i]), "="); file[i] == '/' && !isPartition && !tablepath.IsUnderAny(file[:i], []string{location}) {
 				dirs[file[:i]] = true
 			}
 		}

@@ -24,5 +24,5 @@ func TestIsExactCopy(t *testing.T) {
 
 func TestOtherLocations(t *testing.T) {
 	files := []string{"s3://lake/db/a/data/day=1/x.parquet", "s3://lake/db/a/data/day=2/y.parquet", "s3a://lake/db/b/data/z.parquet"}
-	assert.Equal(t, []string{"s3://lake/db", "s3://lake/db/a", "s3://lake/db/a/data"}, otherLocations(files, "s3://lake/db/b"))
+	assert.Equal(t, []string{"s3://lake/db", "s3a://lake/db", "s3://lake/db/a", "s3://lake/db/a/data"}, otherLocations(files, "s3://lake/db/b"))
 }
