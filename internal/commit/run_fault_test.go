@@ -375,3 +375,35 @@ func TestTrash_FaultAtEveryCall(t *testing.T) {
 		})
 	}
 }
+
+// Whichever call fails, the next run finishes the cleanup, and every expired file can be restored.
+func TestExpireToTrash_FaultAtEveryCall(t *testing.T) {
+	testenv.Integration(t)
+	for _, kind := range []fault{callFails, responseLost, runStopped} {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			inj := newFaultInjector(t, kind)
+			inj.UseTrash()
+			inj.CreateExpirable(3)
+			rows, before := inj.RowsOfRefs(), inj.Files()
+
+			for n, ctx := range inj.sweep() {
+				inj.arm(true)
+				_, firstErr := inj.WithContext(ctx).Apply(maintenance.ExpireOptions{})
+				calls := inj.arm(false)
+				inj.requireConsistent(n, rows)
+
+				for _, step := range []maintenance.Step{maintenance.ExpireOptions{}, maintenance.RestoreOptions{AllRuns: true}} {
+					_, err := inj.Apply(step)
+					require.NoError(t, err, "call %d", n)
+				}
+				require.NotEmpty(t, inj.TrashFiles(), "call %d", n)
+				require.Subset(t, inj.Files(), before, "call %d", n)
+				if calls < n {
+					require.NoError(t, firstErr)
+					return
+				}
+			}
+		})
+	}
+}

@@ -60,8 +60,9 @@ func TestCommit_RejectionOfDuplicateRequest(t *testing.T) {
 func TestCommit_KeepsFilesOfPendingAttempt(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(6)
-	before := len(f.Files())
+	var sent []string
 	f.Catalog.BeforeCommit = func() {
+		sent = f.Files()
 		tx := f.Load().NewTransaction()
 		require.NoError(t, tx.SetProperties(iceberg.Properties{"owner": "somebody"}))
 		_, err := tx.Commit(t.Context())
@@ -74,7 +75,7 @@ func TestCommit_KeepsFilesOfPendingAttempt(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrClaimLost)
 	require.Equal(t, 1, f.Catalog.Commits)
 	require.NotEmpty(t, rep.KeptFiles)
-	require.Len(t, f.Files(), before+len(rep.KeptFiles))
+	require.Subset(t, f.Files(), sent)
 }
 
 // The time spent rewriting does not count toward the commit retry timeout.

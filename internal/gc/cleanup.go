@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go/table"
@@ -57,8 +58,9 @@ type Cleanup struct {
 	predicted *reachability // what Predict has read, until the next sweep takes it over
 	trash     *trash.Trash
 
-	swept result.FileSweep
-	notes []string
+	swept  result.FileSweep
+	notes  []string
+	advice []string // the latest outsideNote
 }
 
 // NewCleanup returns a Cleanup for the table that owner checks.
@@ -70,7 +72,7 @@ func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) 
 }
 
 // Notes explains why files are kept, or are deleted although the options ask for the trash.
-func (c *Cleanup) Notes() []string { return c.notes }
+func (c *Cleanup) Notes() []string { return slices.Concat(c.notes, c.advice) }
 
 func (c *Cleanup) note(text string) {
 	if !slices.Contains(c.notes, text) {
@@ -123,6 +125,7 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 		r.isResumed = true
 		c.due = append(c.due, r)
 	}
+	c.adviseOutside(ctx, tbl, nil)
 }
 
 func (c *Cleanup) noteUnresumed(err error) {
@@ -146,10 +149,6 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 
 	resumed := c.due
 	c.due = nil
-	if err := dropReferenced(ctx, current, resumed); err != nil {
-		c.noteUnresumed(err)
-		return nil
-	}
 	for _, r := range resumed {
 		switch isValid, err := r.isValid(ctx, current, retained); {
 		case err != nil:
@@ -207,7 +206,7 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 
 	c.predicted = s.scan
 	err = s.list(ctx, &files)
-	c.adviseOutside(ctx, s)
+	c.adviseOutside(ctx, s.current, s.outside)
 	return files, err
 }
 
@@ -296,7 +295,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 
 	// Delete. An incomplete sweep stays in the record, from which the next run resumes it.
 	isComplete, err := s.execute(ctx, &c.swept)
-	c.adviseOutside(ctx, s)
+	c.adviseOutside(ctx, s.current, s.outside)
 	c.recordOutside(ctx, s)
 	if !isComplete {
 		return err
@@ -315,21 +314,22 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	return nil
 }
 
-// adviseOutside notes how to delete the files that a sweep has found out of scope.
-func (c *Cleanup) adviseOutside(ctx context.Context, s *sweep) {
-	if slices.Sort(s.outside); len(s.outside) > 0 {
-		c.note(locationsAdvice(ctx, s.current, dirsOf(s.current, s.outside)))
+// adviseOutside notes how to delete the files that are out of scope: the recorded ones, and those that a sweep has found.
+func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []string) {
+	if files := slices.AppendSeq(slices.Clone(found), maps.Keys(c.outside)); len(files) > 0 {
+		c.advice = []string{outsideNote(ctx, tbl, files)}
 	}
 }
 
-// recordOutside remembers those files, because no manifest leads to them once the operator follows the advice.
+// recordOutside remembers the files that a sweep has found out of scope, because no manifest leads to them
+// once the operator follows the advice.
 func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	r := &release{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
 	for _, path := range s.outside {
 		switch {
 		case c.outside[path]:
 		case len(c.outside) >= maxOutsideFiles:
-			c.note("too many kept files to record; only orphan removal with --location can find the others")
+			c.note("too many kept files to record; only an orphan removal that searches their location can find the others")
 		default:
 			c.outside[path] = true
 			r.Outside = append(r.Outside, path)

@@ -145,19 +145,19 @@ func updateReleases(ctx context.Context, tbl *table.Table, stored, removed []*re
 	}
 }
 
-// dropReferenced takes the files that the table references out of the releases' Outside lists.
-func dropReferenced(ctx context.Context, current *table.Table, releases []*release) error {
-	if !slices.ContainsFunc(releases, func(r *release) bool { return len(r.Outside) > 0 }) {
-		return nil
+// confirmDead returns the recorded files that the table does not reference. In the table's location, they must also be
+// of a kind that Iceberg writes.
+func confirmDead(ctx context.Context, current *table.Table, recorded []string) ([]string, error) {
+	if len(recorded) == 0 {
+		return nil, nil
 	}
 	refs := newReferences(nil)
 	if err := refs.load(ctx, current); err != nil {
-		return err
+		return nil, err
 	}
-	for _, r := range releases {
-		r.Outside = slices.DeleteFunc(r.Outside, refs.contains)
-	}
-	return nil
+	return slices.DeleteFunc(recorded, func(path string) bool {
+		return refs.contains(path) || tablepath.IsUnderAny(path, []string{current.Location()}) && !hasIcebergExtension(path)
+	}), nil
 }
 
 // isValid reports whether a recorded release can be swept. It is false for good if the commit did not apply, has

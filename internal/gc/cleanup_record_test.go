@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,7 +18,6 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/step/expire"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -98,7 +96,7 @@ func TestCleanup_ResumesBeyondTheMetadataLog(t *testing.T) {
 		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1", "n": strconv.Itoa(i)}))
 	}
 
-	require.Equal(t, 3, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Resumed)
+	require.Equal(t, 3, mustExpire(f, maintenance.ExpireOptions{UseTrash: new(false)}).Expire.Resumed)
 	require.ElementsMatch(t, append(f.ReachableFiles(), f.TrashFiles()...), f.Files())
 	require.Len(t, f.Files(), len(before), "the first run asked for the trash")
 }
@@ -149,6 +147,7 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 		for _, format := range []string{`"manifest-list":%q}]`, `"manifests":[%q]}]`, `"manifest-list":"/absent.avro"}],"statistics":[%q]`} {
 			forgeries = append(forgeries, fmt.Sprintf(`[{"table-uuid":%q,"snapshots":[{"snapshot-id":1,`+format+`}]`, tbl.Metadata().TableUUID(), victim))
 		}
+		forgeries = append(forgeries, fmt.Sprintf(`[{"table-uuid":%q,"outside":[%q]}]`, tbl.Metadata().TableUUID(), victim))
 	}
 	for _, forgery := range forgeries {
 		t.Log(forgery)
@@ -158,27 +157,41 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 	}
 }
 
-func TestCleanup_HoldsFilesInPlaceWithoutListing(t *testing.T) {
+func TestCleanup_DeletesOnlyIfNoTrashIsPossible(t *testing.T) {
 	t.Parallel()
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if c.Op == storetest.List {
-			return storetest.Fault{Err: store.ErrListNotSigned}
-		}
-		return storetest.Fault{}
-	}).Wrap})
-	f.CreateExpirable(3)
-	before := f.Files()
+	for name, c := range map[string]struct {
+		op       storetest.Op
+		err      error
+		isOutage bool
+	}{
+		"listing is not signed": {op: storetest.List, err: store.ErrListNotSigned},
+		"writing is denied":     {op: storetest.Create, err: fs.ErrPermission},
+		"listing fails":         {op: storetest.List, err: storetest.ErrInjected, isOutage: true},
+		"writing fails":         {op: storetest.Create, err: storetest.ErrInjected, isOutage: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(call storetest.Call) storetest.Fault {
+				if call.Op == c.op && strings.Contains(call.Path, "/_compactor/trash") {
+					return storetest.Fault{Err: c.err}
+				}
+				return storetest.Fault{}
+			}).Wrap})
+			f.UseTrash()
+			f.CreateExpirable(3)
+			before := f.Files()
 
-	o := steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour })
-	require.Contains(t, mustExpire(f, o).Notes[0], "stay in place")
-	require.Equal(t, outcome.NothingToDo, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Status)
-	require.ElementsMatch(t, append(before, cleanupRecord(f)), f.Files())
-
-	record, err := os.ReadFile(cleanupRecord(f))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(cleanupRecord(f), regexp.MustCompile(`"held-until":"\d+-\d+-\d+`).ReplaceAll(record, []byte(`"held-until":"2001-01-01`)), 0o600))
-	mustExpire(f, o)
-	require.Equal(t, f.ReachableFiles(), f.Files())
+			rep, err := f.Apply(maintenance.ExpireOptions{})
+			if c.isOutage {
+				require.ErrorIs(t, err, outcome.ErrPartial)
+				require.Subset(t, f.Files(), before)
+				return
+			}
+			require.NoError(t, err)
+			require.Contains(t, rep.Reason, "files deleted")
+			require.Contains(t, rep.Notes[0], "cannot be undone")
+			require.Equal(t, f.ReachableFiles(), f.Files())
+		})
+	}
 }
 
 func TestCleanup_ConcurrentExpirationIsNoFailure(t *testing.T) {

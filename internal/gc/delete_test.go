@@ -11,11 +11,9 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
-	"compactor/internal/tablepath"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -36,8 +34,8 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 	var log bytes.Buffer
 	var files result.FileSweep
 	plan := sweep{
-		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl, ownDirs: tablepath.TableDirs(tbl, nil),
-		statistics: paths, guests: newGuestFiles(nil), scan: &reachability{}, foreign: ownership.NewChecker(ownership.Options{}, nil).ForeignDirs(nil, tbl, nil),
+		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl,
+		statistics: paths, guests: newGuestFiles(nil), scan: &reachability{},
 	}
 	require.NoError(t, plan.list(t.Context(), &files))
 	require.Len(t, paths, files.Planned)

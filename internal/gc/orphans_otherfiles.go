@@ -22,8 +22,8 @@ func hasIcebergExtension(file string) bool {
 // its extension and its directory.
 func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	location := strings.TrimRight(tbl.Location(), "/")
-	isAboveLocation := func(dir string) bool { return tablepath.ContainsAnyDir(dir, []string{tablepath.Parent(location)}) }
-	writePaths := slices.DeleteFunc(tablepath.WritePaths(tbl.Properties()), isAboveLocation)
+	coversLocation := func(dir string) bool { return tablepath.ContainsAnyDir(dir, []string{location}) }
+	writePaths := slices.DeleteFunc(tablepath.WritePaths(tbl.Properties()), coversLocation)
 	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, writePaths, locations)
 	return func(file string) bool {
 		return metadatafile.IsName(file) || tablepath.IsUnderAny(file, writeDirs) && hasIcebergExtension(file)

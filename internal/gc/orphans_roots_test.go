@@ -171,7 +171,7 @@ func TestCleanup_KeepsFilesOfOtherTableFormats(t *testing.T) {
 		f.RequireDeleted(before, orphan)
 		require.Contains(t, rep.Reason, "nested")
 
-		otherFormatFile := f.WriteOrphan(tbl.Location(), "part.parquet", steptest.TenDays)
+		otherFormatFile := f.WriteOrphan(tbl.Location(), "data/part.parquet", steptest.TenDays)
 		f.WriteOrphan(tbl.Location(), log, steptest.TenDays)
 		before = f.AllFiles()
 		_, err = f.Apply(maintenance.OrphanOptions{})

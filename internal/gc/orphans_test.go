@@ -34,7 +34,7 @@ func TestOrphans_DeletesOnlyOrphans(t *testing.T) {
 	var orphans []string
 	for _, name := range []string{
 		"data/stray.parquet", "data/p=a%2Fb/x y.parquet", "data/a+b&c=d.parquet", "data/käse 🧀.parquet", "data/%zz.parquet",
-		"metadata/stray.avro", "metadata/snap-1.avro", "stray.orc", "p=1/stray.PARQUET", "data/deep/er/x.puffin", "metadata/x.stats", "data/a#b?c.parquet",
+		"metadata/stray.avro", "metadata/snap-1.avro", "data/stray.orc", "data/p=1/stray.PARQUET", "data/deep/er/x.puffin", "metadata/x.stats", "data/a#b?c.parquet",
 	} {
 		orphans = append(orphans, f.WriteOrphan(loc, name, steptest.TenDays))
 	}

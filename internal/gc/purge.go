@@ -37,7 +37,8 @@ type PurgeOptions struct {
 // an older snapshot, or another table in the location, references. In both cases, the error wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
-	if mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files) && files.CheckScope(tbl.Location()) == nil; !mayPurge {
+	mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files) && files.CheckScope(tbl.Location()) == nil
+	if !mayPurge {
 		return result.Purge{}, err
 	}
 

@@ -98,8 +98,8 @@ func TestCorruptPath_HaltsExpiration(t *testing.T) {
 
 	for _, dry := range []bool{true, false} {
 		rep, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{}, dry))
-		require.ErrorIs(t, err, outcome.ErrIntegrity)
-		require.Contains(t, rep.Reason, "its path differs in one byte from")
+		require.ErrorIs(t, err, outcome.ErrBroken)
+		require.Contains(t, rep.Reason, "is missing")
 	}
 
 	require.Equal(t, files, f.Files())

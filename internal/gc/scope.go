@@ -15,6 +15,7 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/tablepath"
+	"compactor/internal/textfmt"
 )
 
 // The store enforces where a table may delete files (store.FS.WithScope). This file tells the operator how to permit more.
@@ -38,8 +39,19 @@ func checkLocation(ctx context.Context, files *store.FS, tbl *table.Table) error
 
 // locationsAdvice returns the line of configuration that adds dirs to the table's scope.
 func locationsAdvice(ctx context.Context, tbl *table.Table, dirs []string) string {
-	return fmt.Sprintf("if the table may delete files in these locations, add this line under \"tables:\" in the configuration file: "+
+	return fmt.Sprintf("if these locations hold only files of this table, add this line under \"tables:\" in the configuration file: "+
 		"- {match: %q, expire: {locations: %q}}", tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), dirs)...), ", "))
+}
+
+// outsideNote says how to delete the expired files that are out of scope. files must not be empty.
+func outsideNote(ctx context.Context, tbl *table.Table, files []string) string {
+	slices.Sort(files)
+	files = slices.Compact(files)
+	where := "outside the table's directory"
+	if slices.ContainsFunc(files, func(file string) bool { return tablepath.IsUnderAny(file, []string{tbl.Location()}) }) {
+		where += ", where a symbolic link or a dot segment leads"
+	}
+	return fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, tbl, dirsOf(tbl, files)))
 }
 
 // dirsOf returns the write paths that hold the files, and for other files the directories above their partitions.

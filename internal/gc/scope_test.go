@@ -1,17 +1,18 @@
 package gc_test
 
 import (
-	"errors"
-	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
+	"compactor/internal/outcome"
+	"compactor/internal/tablepath"
 	"compactor/internal/testing/steptest"
-	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -42,34 +43,64 @@ func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
 			rep, err := f.Apply(maintenance.ExpireOptions{})
 			require.NoError(t, err)
 			require.Equal(t, rows, tabletest.Rows(t, otherTable))
-			require.Equal(t, tabletest.Files(t, otherTable), rep.Expire.Files.OutsidePaths)
 			require.Equal(t, 2, rep.Expire.Files.ContentFiles, "the table's own files are deleted")
 		})
 	}
 }
 
-func TestExpire_DeletesFromOwnDataPath(t *testing.T) {
-	for name, listErr := range map[string]error{
-		"a crashed writer left invalid metadata": nil,
-		"list requests are not signed":           &store.SignError{Status: http.StatusBadRequest, Err: errors.ErrUnsupported},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-				if c.Op == storetest.List {
-					return storetest.Fault{Err: listErr}
-				}
-				return storetest.Fault{}
-			}).Wrap})
-			external := "file://" + f.Dir + "/external"
-			tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.WriteDataPathKey, external+"/data")), 2, 3)
-			f.WriteOrphan(external, "metadata/00001-truncated.metadata.json", steptest.TenDays)
-			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
-			require.NoError(t, err)
+// The location contains the metadata file, so the table does not look like a copy.
+func TestCommit_DoesNotConfirmLocation(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	own := f.CreateWithFiles(2).Location()
+	f.EditMetadata(func(meta map[string]any) { meta["location"] = "file://" + f.Dir })
+	foreign := f.WriteOrphan(f.Dir, "data/a.parquet", steptest.TenDays)
 
-			rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
-			require.NoError(t, err)
-			require.Empty(t, rep.Expire.Files.OutsidePaths)
-			require.Equal(t, 2, rep.Expire.Files.ContentFiles)
-		})
+	f.RewriteAll()
+	require.Equal(t, own+"/metadata", tablepath.Parent(f.Load().MetadataLocation()))
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.Equal(t, outcome.LimitationUnconfirmedLocation, outcome.LimitationOf(err))
+	require.FileExists(t, foreign)
+}
+
+func TestOrphans_PointerCannotEscapeThroughLink(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(2)
+	own := strings.TrimPrefix(tbl.Location(), "file://")
+	foreign := f.WriteOrphan(own+"2", "data/a.parquet", steptest.TenDays)
+	f.EditMetadata(func(meta map[string]any) { meta["location"] = tbl.Location() + "2" })
+	require.NoError(t, os.CopyFS(own+"/events2/metadata", os.DirFS(own+"/metadata")))
+	require.NoError(t, os.Symlink("events2/metadata", own+"/link"))
+	f.PointEntry(f.Ident, tbl.Location()+"/link/../../events2/metadata/"+filepath.Base(tbl.MetadataLocation()))
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.FileExists(t, foreign)
+}
+
+func TestCompact_DeletesUncommittedFilesOutOfScope(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.WriteDataPathKey, "file://"+f.Dir+"/warehouse/external")), 3, 2)
+	writer := f.InSecondCatalog()
+	f.Commit.BeforeRound = func() error { // This stops the round after it has written its files.
+		tabletest.AppendFiles(t, writer.Load(), 1, 2)
+		return nil
 	}
+
+	_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.Equal(t, writer.ReachableFiles(), f.Files())
+}
+
+func TestOrphans_KeepsFilesThatWereNotImported(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(2).Location()
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: location}))
+	others := []string{f.WriteOrphan(location, "dt=1/part-0.parquet", steptest.TenDays), f.WriteOrphan(location, "part-0.parquet", steptest.TenDays)}
+	before := f.AllFiles()
+	require.Equal(t, 2, f.TrashOrphans().Kept.OtherFiles)
+	f.RequireDeleted(before)
+
+	_, err := f.Apply(maintenance.OrphanOptions{IncludeOtherFiles: true})
+	require.NoError(t, err)
+	f.RequireDeleted(before, others...)
 }

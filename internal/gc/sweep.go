@@ -136,6 +136,9 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
 
+	if s.recorded, err = confirmDead(ctx, current, s.recorded); err != nil {
+		return nil, err
+	}
 	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
 		return nil, err
 	}

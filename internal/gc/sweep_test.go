@@ -182,10 +182,10 @@ func createWithImportedFiles(f *steptest.Fixture, dirs ...string) (outside []str
 	return outside
 }
 
-// Files outside the table's directories may belong to someone else. Expiration keeps them unless a
-// table property or the operator specifies their directory.
+// Files outside the table's directories may belong to someone else. Expiration keeps them unless the
+// operator specifies their directory.
 func TestExpire_KeepsExternalFiles(t *testing.T) {
-	const sibling = "warehouse/ns.db/events/../other" // directory of a sibling table
+	const sibling = "warehouse/ns.db/other"
 	for name, c := range map[string]struct {
 		locations []string
 		property  string
@@ -193,7 +193,7 @@ func TestExpire_KeepsExternalFiles(t *testing.T) {
 	}{
 		"no locations":           {kept: []int{0, 1, 2}},
 		"location from options":  {locations: []string{"/landing"}, kept: []int{1, 2}},
-		"location from property": {property: "/landing", kept: []int{1, 2}},
+		"location from property": {property: "/landing", kept: []int{0, 1, 2}},
 		"partial path match":     {locations: []string{"/land", "/landing/f"}, kept: []int{0, 1, 2}},
 		"all locations":          {locations: []string{"/landing", "/landing-2", "/warehouse"}},
 	} {
@@ -252,7 +252,7 @@ func TestExpire_AfterLocationChange(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, outcome.NothingToDo, rep.Status, rep.Reason)
 	}
-	require.Equal(t, files, f.Files())
+	require.ElementsMatch(t, append(files, cleanupRecord(f)), f.Files())
 }
 
 // The files of a tagged snapshot are kept even if the catalog omits the snapshot from its response

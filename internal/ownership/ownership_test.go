@@ -356,6 +356,7 @@ func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
 			}
 			tbl := tabletest.AppendFiles(t, first.CreateTable(first.Ident, steptest.WithProps(props...)), 3, 2)
 			second := first.InSecondCatalog()
+			second.Settings["defaults.expire.locations"] = first.Dir
 			if c.compact {
 				_, err := second.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 				require.NoError(t, err)

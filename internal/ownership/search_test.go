@@ -47,7 +47,7 @@ func (c *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier
 	return c.Catalog.Walk(ctx, within)
 }
 
-func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
+func TestCatalogSearch_SecondNameHoldsTheTrash(t *testing.T) {
 	for name, failing := range map[string]otherTablesFail{
 		"load times out":         {loadErr: context.DeadlineExceeded},
 		"load is unavailable":    {loadErr: rest.ErrServiceUnavailable},
@@ -55,6 +55,7 @@ func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
+			f.UseTrash()
 			tbl := f.CreateExpirable(3)
 			f.RegisterMetadata(table.Identifier{"other", "alias"}, tbl.MetadataLocation())
 			f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
@@ -64,7 +65,7 @@ func TestCatalogSearch_OutageSendsFilesToTrash(t *testing.T) {
 
 			rep, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.NoError(t, err)
-			require.Contains(t, rep.Notes[0], "go to the trash")
+			require.Contains(t, rep.Notes[0], "to check for shared files")
 			rep, err = f.Apply(maintenance.OrphanOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 1, rep.Orphans.Deleted)

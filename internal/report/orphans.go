@@ -55,7 +55,7 @@ func orphansDeletedReason(s result.Step, err error) string {
 func orphanNotes(r *result.Orphans) (notes string) {
 	notes = trashNotes(r.Trash, r.DryRun)
 	if len(r.Unlisted) > 0 {
-		notes += "; not listed (add with compactor orphans --location): " + textfmt.JoinTruncated(r.Unlisted)
+		notes += "; not searched, because others may also store files there: " + textfmt.JoinTruncated(r.Unlisted)
 	}
 	if r.DryRun {
 		notes += countClause("; %s would be aborted", len(r.Uploads), "unfinished upload")

@@ -79,6 +79,7 @@ func TestOrphans_KeepsUncommittedFlinkCheckpoints(t *testing.T) {
 	for _, property := range []string{"flink.manifests.location", "write.metadata.path"} {
 		t.Run(property, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
+			f.Settings["defaults.expire.locations"] = f.Dir
 			dir := "file://" + f.Dir + "/staging"
 			tbl := appendWithSummary(t, f.CreateTable(f.Ident, steptest.WithProps(property, dir)), tabletest.FlinkSummary(job, operator, 5))
 			stageCheckpoint(f, tbl, dir, staged(job, operator, 6), steptest.TenDays)

@@ -13,11 +13,12 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
-func TestTrash_KeepsArchivedFiles(t *testing.T) {
+func TestTrash_CannotHoldArchivedFiles(t *testing.T) {
 	t.Parallel()
 	for class, code := range map[string]string{"GLACIER": "ObjectNotInActiveTierError", "DEEP_ARCHIVE": "InvalidObjectState", "INTELLIGENT_TIERING": "InvalidObjectState"} {
 		t.Run(class, func(t *testing.T) {
@@ -35,7 +36,12 @@ func TestTrash_KeepsArchivedFiles(t *testing.T) {
 			})
 			rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour }))
 			require.NoError(t, err)
-			require.Contains(t, strings.Join(rep.Notes, "; "), "kept expired files in an archive storage class")
+			require.Contains(t, rep.Reason, "except for 2 files in an archive or another store, whose deletion cannot be undone")
+
+			// Orphans are less certain to be dead, so they stay.
+			for range 2 {
+				tabletest.WriteFile(t, f.Load(), tabletest.SequentialRows(100, 3))
+			}
 
 			proxy.Handle(testenv.Rule{
 				Match: func(r *http.Request) bool { return r.URL.Query().Has("list-type") },
@@ -56,6 +62,28 @@ func TestTrash_KeepsArchivedFiles(t *testing.T) {
 			require.Equal(t, 2, rep.Orphans.Deleted)
 		})
 	}
+}
+
+func TestTrash_WorksWithoutServerSideCopies(t *testing.T) {
+	t.Parallel()
+	lake := testenv.SharedLake(t)
+	proxy := testenv.NewProxy(t, lake.S3Endpoint)
+	lake.S3Endpoint = proxy.URL
+	lake.Warehouse += "/" + lake.Namespace
+	f := steptest.New(t, steptest.Options{Lake: lake})
+	f.UseTrash()
+	f.CreateExpirable(3)
+	proxy.Handle(testenv.Rule{
+		Match:  func(r *http.Request) bool { return r.Header.Get("X-Amz-Copy-Source") != "" },
+		Action: testenv.RespondWithoutForward(http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>"),
+	})
+
+	expired, err := f.Apply(maintenance.ExpireOptions{})
+	require.NoError(t, err)
+	restored, err := f.Apply(maintenance.RestoreOptions{Run: expired.Expire.Files.Trash.Run})
+	require.NoError(t, err)
+	require.Positive(t, restored.Restore.Bytes)
+	require.Equal(t, expired.Expire.Files.DeletedBytes, restored.Restore.Bytes)
 }
 
 var modified = regexp.MustCompile(`<LastModified>\d{4}`)

@@ -2,11 +2,12 @@ package trash
 
 import (
 	"crypto/rand"
+	"fmt"
 	"strings"
 	"time"
 )
 
-// The name of a run stores its due date, as its start and its grace period: 20261230T105641Z-k3j2h4aa_168h0m0s.
+// The name of a run stores its due date, as its start and its grace period: 20261230T105641Z-072k3j2h_168h0m0s.
 // Every copy therefore carries the date, and no later policy can shorten it. Release 0.1 stored no period.
 const runTimeLayout = "20060102T150405Z"
 
@@ -17,8 +18,9 @@ type run struct {
 	gracePeriod time.Duration // 0 if the name has none
 }
 
+// newRunName starts the random part with the milliseconds, so that the steps of one job sort by time.
 func newRunName(started time.Time, gracePeriod time.Duration) string {
-	return started.UTC().Format(runTimeLayout) + "-" + strings.ToLower(rand.Text()[:8]) + "_" + gracePeriod.String()
+	return fmt.Sprintf("%s-%03d%s_%s", started.UTC().Format(runTimeLayout), started.UnixMilli()%1000, strings.ToLower(rand.Text()[:5]), gracePeriod)
 }
 
 func parseRun(name string) (r run, ok bool) {

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"net/url"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -170,7 +171,7 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	if err == nil && !readOnly {
 		err = storage.WriteFile(probe, nil)
 	}
-	if store.CannotList(err) && !store.IsMisconfigured(err) {
+	if store.CannotList(err) && !store.IsMisconfigured(err) || errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	if readOnly {

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/expire"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -75,7 +75,7 @@ func TestTrash_KeepsFileThatTheTableNeeds(t *testing.T) {
 
 	rep, err := f.Apply(maintenance.OrphanOptions{EmptyTrash: true})
 	require.ErrorIs(t, err, outcome.ErrBroken)
-	require.Equal(t, 1, rep.Orphans.Trash.Needed)
+	require.Zero(t, rep.Orphans.Trash.Purged)
 
 	// The lossless fix comes first, although the options allow dropping the file.
 	o := steptest.DryRun(maintenance.RepairOptions{DropMissingFiles: true}, true)
@@ -149,22 +149,51 @@ func TestTrash_CopiesOnlyWhatTheBudgetAllows(t *testing.T) {
 	require.Len(t, f.TrashFiles(), 2)
 }
 
-func TestTrash_ExpirationCanOptIn(t *testing.T) {
+func TestTrash_ExpirationUsesItByDefault(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
+	f.UseTrash()
 	f.CreateExpirable(3)
 	before := f.Files()
 	due := writeTrashed(f, "data/a.parquet", steptest.TenDays, steptest.TenDays)
 
-	rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour }))
+	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.NotZero(t, rep.Expire.Files.Deleted)
 	require.Len(t, f.TrashFiles(), rep.Expire.Files.Deleted)
 	require.NoFileExists(t, due)
+	require.WithinDuration(t, time.Now().Add(7*24*time.Hour), rep.Expire.Files.Trash.Due, time.Hour)
+	require.Contains(t, rep.Reason, "until "+rep.Expire.Files.Trash.Due.Format(time.DateOnly))
 
 	_, err = f.Apply(maintenance.RestoreOptions{Run: rep.Expire.Files.Trash.Run})
 	require.NoError(t, err)
 	require.Subset(t, f.Files(), before)
+}
+
+func TestTrash_ExpirationCanOptOut(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.UseTrash()
+	f.CreateExpirable(3)
+
+	_, err := f.Apply(maintenance.ExpireOptions{UseTrash: new(false)})
+	require.NoError(t, err)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+func TestTrash_KeepsFileThatAnOlderSnapshotNeeds(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	late := tabletest.WriteFile(t, f.CreateWithFiles(2), tabletest.SequentialRows(100, 3))
+	f.AgeAllFiles()
+	f.TrashOrphans()
+	f.CommitUnchecked(nil, late)
+	f.CommitUnchecked([]iceberg.DataFile{late})
+
+	rep, err := f.Apply(maintenance.OrphanOptions{EmptyTrash: true})
+	require.ErrorIs(t, err, outcome.ErrBroken)
+	require.Equal(t, 1, rep.Orphans.Trash.Needed)
+	require.Len(t, f.TrashFiles(), 1)
 }
 
 func TestTrash_KeepsItsDueDate(t *testing.T) {

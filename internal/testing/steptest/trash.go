@@ -19,6 +19,9 @@ func WithGracePeriod(period time.Duration) maintenance.OrphanOptions {
 	return maintenance.OrphanOptions{OlderThan: maintenance.MinOrphanAge, GracePeriod: period}
 }
 
+// UseTrash restores the default grace period. A new fixture deletes files at once.
+func (f *Fixture) UseTrash() { delete(f.Settings, "defaults.orphans.grace_period") }
+
 // TrashOrphans moves the table's orphans to its trash, which must succeed.
 func (f *Fixture) TrashOrphans() *result.Orphans {
 	f.T.Helper()
