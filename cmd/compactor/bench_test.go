@@ -45,7 +45,7 @@ type measurement struct {
 // and makes no assertions about them.
 func TestBenchMaintenance(t *testing.T) {
 	expiration := []benchEngine{{"compactor", func(f *fixture) {
-		r := f.runOnTable("expire", "--older-than", "0s", "--retain-last", fmt.Sprint(benchRetained))
+		r := f.runOnTable("expire", "--use-trash=false", "--older-than", "0s", "--retain-last", fmt.Sprint(benchRetained))
 		require.Equal(f.t, 0, r.code, r.stdout+r.stderr)
 	}}, {"iceberg-go", func(f *fixture) {
 		tbl := f.loadThroughProxies()

@@ -172,6 +172,16 @@ func TestErasure_LeavesNoValue(t *testing.T) {
 	}
 }
 
+func TestErasure_EmptiesTheTrashOfEarlierExpirations(t *testing.T) {
+	f := newErasureFixture(t)
+	f.createPeople("2", 3, 3)
+	require.Zero(t, f.compact("--rewrite-all").code)
+	require.Contains(t, f.runOnTable("expire", "--older-than", "0s").stdout, "moved to the trash")
+	f.dropColumn("ssn")
+
+	f.requireErases(f.erasureCommands(), erasedSSN)
+}
+
 func TestErasure_PartitionValueNeedsTwoPasses(t *testing.T) {
 	f := newErasureFixture(t)
 	f.createPeople("2", 3, 3)

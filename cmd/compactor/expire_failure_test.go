@@ -117,7 +117,7 @@ func TestExpire_DeleteDenied(t *testing.T) {
 		f.s3.Handle(testenv.Rule{Match: isDelete, Action: testenv.RespondWithoutForward(403,
 			`<?xml version="1.0" encoding="UTF-8"?><Error><Code>AccessDenied</Code><Message>no</Message></Error>`)})
 
-		r := f.runOnTable("expire", "--older-than", "0s")
+		r := f.runOnTable("expire", "--use-trash=false", "--older-than", "0s")
 		require.Equal(t, 3, r.code, r.stdout+r.stderr)
 		step := r.step(t)
 		require.Equal(t, "partial", step.Status)
@@ -130,7 +130,7 @@ func TestExpire_DeleteDenied(t *testing.T) {
 		require.Subset(t, f.objects(), objects)
 
 		f.s3.ClearRules()
-		r = f.runOnTable("expire", "--older-than", "0s")
+		r = f.runOnTable("expire", "--use-trash=false", "--older-than", "0s")
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)
 		step = r.step(t)
 		require.Equal(t, 6, step.Expire.Resumed)

@@ -146,7 +146,7 @@ func TestExpire_DeletesOnlyUnreachableFiles(t *testing.T) {
 	unreachable := setDifference(f.reachableFiles(before, expired...), f.reachableFiles(before, kept...))
 	require.NotEmpty(t, unreachable)
 
-	r := f.runOnTable("expire", "--older-than", "0s")
+	r := f.runOnTable("expire", "--use-trash=false", "--older-than", "0s")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	step := r.step(t)
 	require.Equal(t, "done", step.Status)

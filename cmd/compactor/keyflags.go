@@ -67,7 +67,7 @@ func executionKeyFlags() []cmdline.KeyFlag {
 // runKeyFlags returns the flags that say what a run may change. Tuning is left to the step commands and the policy.
 func runKeyFlags() []cmdline.KeyFlag {
 	return []cmdline.KeyFlag{
-		{Flag: "expire", Key: "defaults.expire.enabled", Usage: "also expire old snapshots and delete their files"},
+		{Flag: "expire", Key: "defaults.expire.enabled", Usage: "also expire old snapshots and move their files to the trash"},
 		{Flag: "orphans", Key: "defaults.orphans.enabled", Usage: "also move old files that no snapshot references to the trash"},
 		overrideDeleteDisabledFlag(),
 		branchFlag(),

@@ -25,7 +25,7 @@ func TestMaxDeletes_ExpirationResumes(t *testing.T) {
 	require.Equal(t, 0, f.compact("--min-input-files", "2").code)
 	rows := tabletest.Rows(t, f.load())
 
-	dry := f.runOnTable("expire", "--older-than", "0s", "--max-deletes", "4", "--dry-run").step(t)
+	dry := f.runOnTable("expire", "--use-trash=false", "--older-than", "0s", "--max-deletes", "4", "--dry-run").step(t)
 	require.Contains(t, dry.Reason, "at most 4 in a run")
 	planned := dry.Expire.Files.Planned
 	require.Greater(t, planned, 4*limit)
@@ -34,7 +34,7 @@ func TestMaxDeletes_ExpirationResumes(t *testing.T) {
 	before := tableFiles()
 	runs := 0
 	for ; ; runs++ {
-		r := f.runOnTable("expire", "--older-than", "0s", "--max-deletes", "4")
+		r := f.runOnTable("expire", "--use-trash=false", "--older-than", "0s", "--max-deletes", "4")
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)
 		step := r.step(t)
 		after := tableFiles()

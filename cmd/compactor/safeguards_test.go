@@ -125,6 +125,7 @@ func safeguards() map[string]safeguard {
 	}
 	setMetadataPath := func(f *scheduledTable, dir string) {
 		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteMetadataPathKey: "file://" + f.Dir + dir}))
+		setEnv("EXPIRE_LOCATIONS", f.Dir)(f, "")
 	}
 
 	return map[string]safeguard{
@@ -246,14 +247,14 @@ func safeguards() map[string]safeguard {
 		},
 		"live files behind a link": {
 			danger: func(f *scheduledTable) {
-				require.NoError(f.T, os.Rename(f.dir()+"/data", f.dir()+"/p=1"))
-				require.NoError(f.T, os.Symlink("p=1", f.dir()+"/data"))
+				require.NoError(f.T, os.Rename(f.dir()+"/data", f.dir()+"/metadata/moved"))
+				require.NoError(f.T, os.Symlink("metadata/moved", f.dir()+"/data"))
 			},
 			lookAlike: func(f *scheduledTable) { require.NoError(f.T, os.Symlink("data", f.dir()+"/latest")) },
 			advice:    "replace the symbolic link", runCode: 3,
 			follow: func(f *scheduledTable, _ string) {
 				require.NoError(f.T, os.Remove(f.dir()+"/data"))
-				require.NoError(f.T, os.Rename(f.dir()+"/p=1", f.dir()+"/data"))
+				require.NoError(f.T, os.Rename(f.dir()+"/metadata/moved", f.dir()+"/data"))
 			},
 		},
 		"lost tag": {
@@ -309,6 +310,38 @@ func TestSafeguards_IgnoreHealthyLookAlikes(t *testing.T) {
 	}
 }
 
+func TestLocations_PrintedLineFreesEarlierGarbage(t *testing.T) {
+	t.Parallel()
+	for _, key := range []string{table.WriteDataPathKey, table.WriteMetadataPathKey} {
+		t.Run(key, func(t *testing.T) {
+			t.Parallel()
+			f := newScheduledTable(t)
+			f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{key: "file://" + f.Dir + "/warehouse/elsewhere"}))
+			for range 2 {
+				tabletest.AppendFiles(t, f.Load(), 5, 2)
+				require.Contains(t, f.run(0, "run ns.events"), "rewrote")
+			}
+			rows := tabletest.Rows(t, f.Load())
+
+			output := f.run(0, "run ns.events")            // An idle run repeats the advice.
+			f.CreateTable(table.Identifier{"ns", "other"}) // A run on several tables starts with a precheck.
+			line := regexp.MustCompile(`- \{match: .*\}\}`).FindString(output)
+			require.NotEmpty(t, line, output)
+			writeTextFile(t, f.Dir+"/compactor.yaml", "tables:\n  "+line)
+			f.cli.env["COMPACTOR_CONFIG"] = f.Dir + "/compactor.yaml"
+			require.NotContains(t, f.run(0, "run --all"), "locations")
+			require.NotContains(t, f.run(0, "restore ns.events"), "could not")
+
+			f.AgeTrash(steptest.TenDays)
+			f.run(0, "expire ns.events")
+			require.NoError(t, os.RemoveAll(f.dir()+"/_compactor/hint.json"))
+			require.NoError(t, os.RemoveAll(filepath.Dir(f.dir())+"/other"))
+			require.Equal(t, f.ReachableFiles(), f.Files())
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
 func TestDroppedTables_AreKeptUntilThePolicyTrashesThem(t *testing.T) {
 	t.Parallel()
 	f := newScheduledTable(t)
@@ -330,8 +363,9 @@ func TestDroppedTables_AreKeptUntilThePolicyTrashesThem(t *testing.T) {
 
 	f.drop("ns", "other")
 	f.SetAge(f.dir()+"/_compactor/hint.json", 24*time.Hour)
+	trashed := len(f.TrashFiles())
 	f.run(0, "run --all")
-	require.Len(t, f.TrashFiles(), len(old)+1)
+	require.Len(t, f.TrashFiles(), trashed+len(old))
 	require.NotContains(t, f.run(0, "run --all"), "dropped")
 	f.run(0, "check --all")
 }

@@ -132,8 +132,8 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	require.LessOrEqual(t, estimate, old.Reclaimable)
 	require.Regexp(t, `expire +disabled by the policy; it should free at least \d.*; enable it with run --expire`, l.requireExit(0, "run watched.events"))
 
-	require.Equal(t, old.Reclaimable, l.totals("expire -n").BytesFreed)
-	require.Equal(t, old.Reclaimable, l.totals("expire --use-trash").BytesTrashed)
+	require.Equal(t, old.Reclaimable, l.totals("expire -n --use-trash=false").BytesFreed)
+	require.Equal(t, old.Reclaimable, l.totals("expire").BytesTrashed)
 	require.ElementsMatch(t, []string{"trash", "branch audit"}, holderKinds(l.storage()))
 	require.Equal(t, old.Reclaimable, l.listedStorage().Listed.Trash)
 	require.Equal(t, old.Reclaimable, l.totals("orphans --grace-period 0").BytesFreed)
@@ -150,7 +150,7 @@ func TestStorage_CountsEachFileOnce(t *testing.T) {
 	written := l.totals("compact").BytesWritten
 	l.setProperties(iceberg.Properties{
 		"compactor.expire.enabled": "true", "compactor.orphans.enabled": "true", "compactor.statistics.enabled": "false",
-		"compactor.manifests.enabled": "false", "write.metadata.previous-versions-max": "2",
+		"compactor.manifests.enabled": "false", "write.metadata.previous-versions-max": "2", "compactor.expire.use-trash": "false",
 	})
 	l.requireExit(0, "expire watched.events --older-than 0s --max-deletes 2")
 	for name, size := range map[string]int{"data/lost.parquet": 1000, "notes.txt": 30, "data/_SUCCESS": 4} {
@@ -202,7 +202,7 @@ func TestStorage_NamesStreams(t *testing.T) {
 	l.setProperties(iceberg.Properties{"compactor.expire.older-than": "0s"})
 	require.Equal(t, []string{"stream"}, holderKinds(l.storage()))
 	require.Zero(t, l.totals("run").ReclaimableBytes)
-	require.Equal(t, l.storage().Reclaimable, l.totals("expire").BytesFreed)
+	require.Equal(t, l.storage().Reclaimable, l.totals("expire").BytesTrashed)
 }
 
 func TestStorage_NamesWhatExpirationKeeps(t *testing.T) {
@@ -231,7 +231,7 @@ func TestStorage_NamesWhatExpirationKeeps(t *testing.T) {
 
 	before := l.storage()
 	require.Equal(t, []string{"outside"}, holderKinds(before))
-	require.Equal(t, before.Reclaimable, l.totals("expire").BytesFreed)
+	require.Equal(t, before.Reclaimable, l.totals("expire").BytesTrashed)
 }
 
 func TestHistory_ListsOurCommits(t *testing.T) {

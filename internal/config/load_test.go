@@ -75,7 +75,7 @@ func TestLoad_Defaults(t *testing.T) {
 			MaxFileGroupSize: 100 << 30, Strategy: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},
 		Statistics: Statistics{Partitions: true},
-		Expire:     Expire{OlderThan: Duration(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Duration(30 * 24 * time.Hour)},
+		Expire:     Expire{OlderThan: Duration(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Duration(30 * 24 * time.Hour), UseTrash: true},
 		Orphans:    Orphans{OlderThan: Duration(72 * time.Hour), GracePeriod: Duration(7 * 24 * time.Hour)},
 	}, c.Defaults)
 	assert.Empty(t, c.Warnings)

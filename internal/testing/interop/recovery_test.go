@@ -128,7 +128,7 @@ func (w recoveryWriter) disasters() map[string]func(*harness) string {
 		remove(h, slices.DeleteFunc(tabletest.Files(h.t, h.load("t")), func(path string) bool { return slices.Contains(old, path) })[0])
 		code, _, log := h.compactor("t", "expire", "--older-than", "0s")
 		require.NotZero(h.t, code)
-		require.Contains(h.t, log, "only copy of its rows")
+		require.Contains(h.t, log, "keeps its history and its trash")
 		h.followAdvice("t")
 		return "1 2 3"
 	}

@@ -48,8 +48,8 @@ var commands = []struct {
 }
 
 // variable matches the values that differ between two runs: new names and IDs, times, and sizes that depend on them.
-var variable = regexp.MustCompile(`\d{8}T\d{6}Z-[\w-]+|[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\d[T ][\d:.]+Z?|\d{12,}|[\d.]+ KiB|` +
-	`(_seconds|[_"]bytes|bytes_freed)":[\d.]+|"(version|engine)":"[^"]*"`)
+var variable = regexp.MustCompile(`\d{8}T\d{6}Z-[\w-]+|[0-9a-f]{8}-[0-9a-f-]{27}|\d{4}-\d\d-\d\d([T ][\d:.]+Z?)?|\d{12,}|[\d.]+ KiB|` +
+	`(_seconds|[_"]bytes|bytes_freed|bytes_trashed)":[\d.]+|"(version|engine)":"[^"]*"`)
 
 func normalize(t *testing.T, report []byte) string {
 	var compacted bytes.Buffer
