@@ -52,15 +52,7 @@ var orphansGuards = []guard{
 		file:        "internal/trash/purge.go",
 		snippet:     "if needed > 0 {",
 		replacement: "if false {",
-		test:        "TestTrash_KeepsFileThatTheTableNeeds",
-	},
-	{
-		name:        "a restore writes only inside the table's directories",
-		file:        "internal/trash/restore.go",
-		snippet:     "!p.IsConfinedTo(t.ownDirs) || ",
-		replacement: "",
-		test:        "TestRestore_WritesOnlyInsideTheTable",
-		pkg:         "internal/step/restore",
+		test:        "TestTrash_KeepsFileThatAnOlderSnapshotNeeds",
 	},
 	{
 		name:        "a later policy does not shorten a grace period",

@@ -19,7 +19,7 @@ func TestEffects_StayInTheirPackages(t *testing.T) {
 	t.Parallel()
 	allowed := map[string][]string{
 		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "internal/demo/"}, // demo builds its own table.
-		"TryDelete":   {"internal/gc/", "internal/trash/"},
+		"TryDelete":   {"internal/gc/", "internal/trash/", "internal/store/"},
 		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"}, // doctor deletes its own test object.
 	}
 

@@ -25,11 +25,11 @@ var ownershipGuards = []guard{
 		pkg:         "internal/catalog/rest",
 	},
 	{
-		name:        "an outage during the catalog search sends files to the trash",
+		name:        "an outage does not hide a second name from the purge",
 		file:        "internal/catalog/list.go",
 		snippet:     "{ return errors.Is(err, target) })",
 		replacement: "{ return true })",
-		test:        "TestCatalogSearch_OutageSendsFilesToTrash",
+		test:        "TestCatalogSearch_SecondNameHoldsTheTrash",
 		pkg:         "internal/ownership",
 	},
 	{
