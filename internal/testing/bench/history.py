@@ -52,7 +52,7 @@ def schemas(row, source, count):
 
 def expire(row, source, count):
     before = file_names(source)
-    row.compactor(source, "expire", "--retain-last", str(RETAINED), "db.t")
+    row.compactor(source, "expire", "--use-trash=false", "--retain-last", str(RETAINED), "db.t")
     deleted = before - file_names(source)
     expect("snapshots", len(source.metadata()["snapshots"]), RETAINED)
     expect("deleted manifest lists", sum(name.startswith("snap-") for name in deleted), count - RETAINED)

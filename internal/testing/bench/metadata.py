@@ -97,7 +97,7 @@ def manifests(row, source, entries):
 
 
 def expire(row, source, entries):
-    row.compactor(source, "expire", *MEMORY, "db.t")
+    row.compactor(source, "expire", "--use-trash=false", *MEMORY, "db.t")
     expect("snapshots", len(source.metadata()["snapshots"]), 1)
     expect("data files", source.count_files(), entries)
     expect("expired files on disk", len(data_files_on_disk(source)), 0)

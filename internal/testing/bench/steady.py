@@ -17,8 +17,10 @@ import spark
 from console import print_header, print_row
 from harness import expect
 
-# About 1/200 of the target file size arrives per run, so the default five days of history last 40 runs.
+# About 1/200 of the target file size arrives per run, so the default five days of history last 40 runs,
+# and the seven days of the trash another 56.
 TARGET_SIZE, ROWS_PER_FILE, RUNS, RUNS_PER_DAY = 64 << 20, 8000, 60, 8
+GRACE_RUNS = 7 * RUNS_PER_DAY
 SCHEMA = pyarrow.schema({"part": pyarrow.int32(), "id": pyarrow.int64(), "amount": pyarrow.float64(), "name": pyarrow.string()})
 
 # Without prefix_listing, Spark would need Hadoop's S3 connector.
@@ -29,13 +31,13 @@ TITLES = Sample("Written MiB", "Requests", "CPU seconds", "Stored MiB", "DuckDB 
 CUMULATIVE = Sample(True, True, True, False, False)
 
 
-def run_compactor(source, proxy):
+def run_compactor(source, name, proxy):
     row = harness.Row(env=s3.client_env(proxy.url))
-    row.compactor(source, "run", "db.compactor")
+    row.compactor(source, "run", f"db.{name}")
     return row.cpu
 
 
-def run_spark(source, proxy):
+def run_spark(source, name, proxy):
     before = spark.cpu_seconds()
     for procedure in PROCEDURES:
         spark.session().sql(f"CALL bench.system.{procedure}").collect()
@@ -49,16 +51,17 @@ def query(source, name, address, expected_rows):
     return 1000 * float(seconds)
 
 
-def simulate(source, name, maintain, proxy):
+def simulate(source, name, maintain, proxy, runs, properties=()):
     """Yields a Sample for each run. A query is timed only in every third, and is otherwise None."""
     catalog = source.open_catalog(**source.io.properties)
-    catalog.create_table(f"db.{name}", SCHEMA, location=f"s3://{s3.BUCKET}/{name}", properties={"write.target-file-size-bytes": TARGET_SIZE})
+    catalog.create_table(f"db.{name}", SCHEMA, location=f"s3://{s3.BUCKET}/{name}", properties={"write.target-file-size-bytes": TARGET_SIZE, **dict(properties)})
     bucket = source.io.fs_by_scheme("s3", None)
 
     def sizes():
         return {file.path: file.size for file in bucket.get_file_info(pyarrow.fs.FileSelector(f"{s3.BUCKET}/{name}", recursive=True)) if file.is_file}
 
-    next_id, runs = 0, harness.sizes(RUNS)[0]
+    trashed = {}  # paths, by run
+    next_id = 0
     for run in range(1, runs + 1):
         print(f"{name}: run {run} of {runs}", file=sys.stderr)
         next_id = arrivals.append(catalog.load_table(f"db.{name}"), next_id, ROWS_PER_FILE)
@@ -67,9 +70,12 @@ def simulate(source, name, maintain, proxy):
                 bucket.delete_file(f"{s3.BUCKET}/{name}/_compactor/hint.json")
 
         before, requests = sizes(), proxy.counters()["requests"]
-        cpu = maintain(source, proxy)
+        cpu = maintain(source, name, proxy)
         after, requests = sizes(), proxy.counters()["requests"] - requests
-        written = sum(size for path, size in after.items() if path not in before)
+        trashed[run] = {path for path in after.keys() - before if path.endswith(".trashed")}
+        written = sum(after[path] for path in after.keys() - before - trashed[run])
+        for path in trashed.pop(run + 1 - GRACE_RUNS, ()):  # The grace period is a part of the path.
+            bucket.move(path, path.replace("_168h0m0s/", "_1ns/"))
         milliseconds = query(source, name, proxy.url.removeprefix("http://"), next_id) if run % 3 == runs % 3 else None
         yield Sample(written / 2**20, requests, cpu, sum(after.values()) / 2**20, milliseconds)
         arrivals.backdate(source, name, lambda at: at - 86_400_000 // RUNS_PER_DAY)
@@ -93,18 +99,28 @@ def plot(results):
     chart.save(figure, "steady")
 
 
-def main():
-    source = harness.Input("steady", lambda source: None)
-    arrivals.enable_all_steps(source)
-    with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
-        results = {"compactor": series(simulate(source, "compactor", run_compactor, proxy))}
-        spark.connect("bench", s3.java_catalog(source, proxy.url))
-        results["Spark"] = series(simulate(source, "spark", run_spark, proxy))
-
+def print_table(results):
     print_header("Tool", *(f"{title}, {'total' if cumulative else 'mean'}" for title, cumulative in zip(TITLES, CUMULATIVE)))
     for tool, result in results.items():
         values = (points[-1][1] if cumulative else sum(value for _, value in points) / len(points) for points, cumulative in zip(result, CUMULATIVE))
         print_row(tool, *(f"{value:,.0f}" for value in values))
+
+
+def main():
+    source = harness.Input("steady", lambda source: None)
+    arrivals.enable_all_steps(source)
+    runs = harness.sizes(RUNS)[0]
+    with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
+        # The trash has its full cost only once it is purged too, so these two continue for longer.
+        default = list(simulate(source, "compactor", run_compactor, proxy, 2 * runs))
+        direct = list(simulate(source, "direct", run_compactor, proxy, 2 * runs, {"compactor.expire.use-trash": "false"}))
+        last = 3 * RUNS_PER_DAY
+        print_table({"Last three days, with the trash": series(default[-last:]), "Last three days, without it": series(direct[-last:])})
+
+        spark.connect("bench", s3.java_catalog(source, proxy.url))
+        results = {"compactor": series(default[:runs]), "Spark": series(simulate(source, "spark", run_spark, proxy, runs))}
+
+    print_table(results)
     plot(results)
 
 
