@@ -225,7 +225,7 @@ linters:
           allow: [
             compactor/internal/catalog, compactor/internal/iceberg, compactor/internal/outcome,
             compactor/internal/parallel, compactor/internal/redact, compactor/internal/store,
-            compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/tablename, compactor/internal/tablepath, compactor/internal/textfmt]
           deny: *module
         iceberg:
           files: ["**/internal/iceberg/**", "!$test"]
