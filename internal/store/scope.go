@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"syscall"
 )
 
 // ErrOutOfScope means that a path is outside the directories to which [FS.WithScope] has confined an FS.
@@ -41,9 +42,9 @@ func (f *FS) CheckScope(location string) error {
 	if IsAmbiguous(location) {
 		return PathError("change", location, err)
 	}
-	root, key := SplitLocation(location)
+	root, key := SplitLocation(absolute(location))
 	for _, dir := range f.scope {
-		dirRoot, dirKey := SplitLocation(dir)
+		dirRoot, dirKey := SplitLocation(absolute(dir))
 		dirKey = strings.TrimRight(dirKey, "/")
 		if dir == "" || root != dirRoot || dirKey != "" && !strings.HasPrefix(key+"/", dirKey+"/") {
 			continue
@@ -71,22 +72,37 @@ func IsAmbiguous(location string) bool {
 
 	// After a symbolic link, ".." leads to the parent of its target.
 	for i := strings.LastIndex(location+"/", "/../"); i > 0; i = strings.LastIndex(location[:i+1], "/../") {
-		if _, key := SplitLocation(location[:i]); isSymlink("/" + key) {
+		if IsSymlink(location[:i]) {
 			return true
 		}
 	}
 	return false
 }
 
-func isSymlink(path string) bool {
-	info, err := os.Lstat(path)
+// absolute resolves a relative local path against the working directory, and returns any other location unchanged.
+func absolute(location string) string {
+	relative := strings.TrimPrefix(location, "file:")
+	if !IsLocal(location) || strings.Contains(location, "://") || path.IsAbs(relative) {
+		return location
+	}
+	dir, _ := syscall.Getwd() // Unlike os.Getwd, it resolves symbolic links. If it fails, so does every use of the path.
+	return dir + "/" + relative
+}
+
+// IsSymlink reports whether location is a symbolic link on the local file system.
+func IsSymlink(location string) bool {
+	root, key := SplitLocation(absolute(location))
+	if root != LocalRoot {
+		return false
+	}
+	info, err := os.Lstat("/" + key)
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
 // findLinkedParent returns a symbolic link among the directories between dir and file, or "".
 func findLinkedParent(dir, file string) string {
 	for parent := path.Dir(file); len(parent) > len(dir); parent = path.Dir(parent) {
-		if isSymlink(parent) {
+		if IsSymlink(parent) {
 			return parent
 		}
 	}

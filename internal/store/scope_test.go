@@ -46,3 +46,15 @@ func TestScope_ConfinesDeletesAndCopies(t *testing.T) {
 	require.FileExists(t, other+"/a")
 	require.NoError(t, files.WithScope(own, own+"/link").Remove(own+"/link/a"))
 }
+
+func TestScope_ResolvesRelativePaths(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.Mkdir("own", 0o700))
+	require.NoError(t, os.Symlink(t.TempDir(), "own/link"))
+	files := newStore(t, store.Options{}).FS(t.Context(), nil).WithScope("own")
+
+	require.NoError(t, files.CheckScope("file:own/data/a"))
+	for _, outside := range []string{"own/link/a", "own/link/../a", "/own/a"} {
+		assert.ErrorIs(t, files.CheckScope(outside), store.ErrOutOfScope, outside)
+	}
+}
