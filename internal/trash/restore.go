@@ -160,6 +160,9 @@ func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
 	if tablepath.IsUnderAny(f.Path, []string{records.Dir(t.location)}) {
 		return fmt.Errorf("%s is in compactor's own directory", f.Path)
 	}
+	if store.IsSymlink(f.copyPath) {
+		return fmt.Errorf("the copy %s is a symbolic link", f.copyPath)
+	}
 
 	switch size, err := t.storage.WithContext(ctx).Size(f.Path); {
 	case errors.Is(err, fs.ErrNotExist):

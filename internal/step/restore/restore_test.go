@@ -95,10 +95,10 @@ func TestRestore_WritesOnlyInsideTheTable(t *testing.T) {
 	f.WriteOrphan(run, "versions/corrupt.json", 0)
 	before := f.AllFiles()
 
-	for dryRun, failed := range map[bool]int{true: 5, false: 6} { // Only the copy notices that its source is a link.
+	for _, dryRun := range []bool{true, false} {
 		rep, err := f.Apply(steptest.DryRun(maintenance.RestoreOptions{AllRuns: true}, dryRun))
 		require.ErrorIs(t, err, outcome.ErrPartial)
-		require.Equal(t, failed, rep.Restore.Failed)
+		require.Equal(t, 6, rep.Restore.Failed)
 	}
 	require.Equal(t, before, f.AllFiles())
 	written, err := os.ReadDir(outside)
