@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
@@ -38,26 +37,15 @@ func RejectMissingFiles(ctx context.Context, tbl *table.Table, expiring []string
 	if err != nil {
 		return err
 	}
-	var heads []table.Snapshot
-	for name, ref := range tbl.Metadata().Refs() {
-		if head := tbl.SnapshotByID(ref.SnapshotID); head != nil && !slices.Contains(expiring, name) {
-			heads = append(heads, *head)
-		}
-	}
-
-	var manifests []iceberg.ManifestFile
-	var expected int
-	seen := map[string]bool{}
 	reader := manifest.Reader{Storage: files}
-	err = reader.Lists(ctx, heads, func(m iceberg.ManifestFile) {
-		if !seen[m.FilePath()] {
-			seen[m.FilePath()] = true
-			manifests = append(manifests, m)
-			expected += max(1, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
-		}
-	})
+	manifests, err := reader.Unseen(ctx, history.Heads(tbl.Metadata(), expiring...), map[string]bool{})
 	if err != nil {
 		return err
+	}
+
+	expected := 0
+	for _, m := range manifests {
+		expected += max(1, int(m.AddedDataFiles())+int(m.ExistingDataFiles()))
 	}
 	sizes := newSizeIndex(tbl, files, cmp.Or(memory, defaultMemory))
 	listed := sizes.list(ctx, expected)

@@ -80,10 +80,10 @@ func (c *Cleanup) note(text string) {
 	}
 }
 
-// Unfinished returns the snapshots whose files the next Sweep deletes.
-func (c *Cleanup) Unfinished() (snapshots []table.Snapshot) {
+// Unfinished counts the snapshots whose files the next Sweep deletes.
+func (c *Cleanup) Unfinished() (snapshots int) {
 	for _, r := range c.due {
-		snapshots = append(snapshots, tableSnapshots(r.Snapshots)...)
+		snapshots += len(r.Snapshots)
 	}
 	return snapshots
 }

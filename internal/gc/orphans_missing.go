@@ -14,6 +14,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -85,7 +86,7 @@ func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 	}
 	name := textfmt.ShellQuote(tablename.Of(current))
 
-	inHeads, err := s.findLost(ctx, refHeads(current), absent)
+	inHeads, err := s.findLost(ctx, history.Heads(current.Metadata()), absent)
 	if err != nil {
 		return "", err
 	}

@@ -40,7 +40,9 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 	// Every retained manifest list must be readable. Its manifests are added to referenced.
 	maps.Copy(r.referenced, s.referencedMetadata())
 	reader := manifest.Reader{Storage: s.storage}
-	if err := reader.Lists(ctx, r.retainedSnapshots.Missing(s.retained), collectUnseen(&r.retainedManifests, r.referenced)); err != nil {
+	added, err := reader.Unseen(ctx, r.retainedSnapshots.Missing(s.retained), r.referenced)
+	r.retainedManifests = append(r.retainedManifests, added...)
+	if err != nil {
 		return nil, err
 	}
 	r.retainedSnapshots = history.NewSet(s.retained)
@@ -51,7 +53,8 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 	// An expired manifest list may be missing: an earlier run deleted it after all of its files.
 	reader.IgnoreMissing = true
 	reader.OnList = func(path string, bytes int64) { r.listSizes[path] = bytes }
-	return r, reader.Lists(ctx, s.expired, collectUnseen(&r.expiredManifests, maps.Clone(r.referenced)))
+	r.expiredManifests, err = reader.Unseen(ctx, s.expired, maps.Clone(r.referenced))
+	return r, err
 }
 
 // unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass

@@ -171,21 +171,11 @@ func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.S
 
 // visitEntries calls visit, concurrently, for the live entries of the snapshots. It reads each manifest once.
 func visitEntries(ctx context.Context, reader manifest.Reader, snapshots []table.Snapshot, visit func(iceberg.ManifestEntry)) error {
-	var manifests []iceberg.ManifestFile
-	if err := reader.Lists(ctx, snapshots, collectUnseen(&manifests, map[string]bool{})); err != nil {
+	manifests, err := reader.Unseen(ctx, snapshots, map[string]bool{})
+	if err != nil {
 		return err
 	}
 	return reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) { visit(e) })
-}
-
-// refHeads returns the snapshots to which the branches and tags of tbl point.
-func refHeads(tbl *table.Table) (heads []table.Snapshot) {
-	for _, ref := range tbl.Metadata().Refs() {
-		if head := tbl.SnapshotByID(ref.SnapshotID); head != nil {
-			heads = append(heads, *head)
-		}
-	}
-	return heads
 }
 
 // contains reports whether path is referenced, under an equivalent spelling.
@@ -286,17 +276,4 @@ func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]st
 		}
 	}
 	return missing, live, found
-}
-
-// collectUnseen returns a callback that adds each manifest not yet in seen to both out and seen.
-func collectUnseen(out *[]iceberg.ManifestFile, seen map[string]bool) func(iceberg.ManifestFile) {
-	return func(m iceberg.ManifestFile) {
-		if seen[m.FilePath()] {
-			return // Most manifests are in many lists, and most paths equal their key.
-		}
-		if key := tablepath.Canonical(m.FilePath()); !seen[key] {
-			seen[key] = true
-			*out = append(*out, m)
-		}
-	}
 }

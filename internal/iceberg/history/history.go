@@ -47,6 +47,16 @@ func Head(tbl *table.Table) *int64 {
 	return nil
 }
 
+// Heads returns the snapshots to which the branches and tags point, without the refs named in except.
+func Heads(meta table.Metadata, except ...string) (heads []table.Snapshot) {
+	for name, ref := range meta.Refs() {
+		if head := meta.SnapshotByID(ref.SnapshotID); head != nil && !slices.Contains(except, name) {
+			heads = append(heads, *head)
+		}
+	}
+	return heads
+}
+
 // HeadString returns the ID of the current snapshot, or "empty" if the table has no snapshot.
 func HeadString(tbl *table.Table) string {
 	if id := Head(tbl); id != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/avrofile"
+	"compactor/internal/tablepath"
 )
 
 // ErrCorrupt means that a manifest or manifest list has invalid contents.
@@ -162,6 +163,20 @@ func (r Reader) Lists(ctx context.Context, snapshots []table.Snapshot, visit fun
 		}
 		return err
 	})
+}
+
+// Unseen returns the manifests of the snapshots whose canonical paths are not in seen, and adds them to it.
+func (r Reader) Unseen(ctx context.Context, snapshots []table.Snapshot, seen map[string]bool) (manifests []iceberg.ManifestFile, err error) {
+	err = r.Lists(ctx, snapshots, func(m iceberg.ManifestFile) {
+		if seen[m.FilePath()] {
+			return // Most manifests are in many lists, and most paths are canonical.
+		}
+		if key := tablepath.Canonical(m.FilePath()); !seen[key] {
+			seen[key] = true
+			manifests = append(manifests, m)
+		}
+	})
+	return manifests, err
 }
 
 // Entries streams the entries of a manifest. The sequence ends after the first error, which either

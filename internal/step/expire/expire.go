@@ -92,7 +92,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	case err != nil:
 	case e.hasWork(plan) && o.DryRun:
 		details.Files = predicted
-		details.Resumed = len(e.cleanup.Unfinished())
+		details.Resumed = e.cleanup.Unfinished()
 		err = s.Conclude(outcome.Planned, result.ExpirationPlanned)
 	case e.hasWork(plan):
 		err = e.execute(ctx, base, plan)
@@ -276,7 +276,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	}
 
 	// With a delete limit, the previous cleanup finishes first. The record could otherwise grow without bound.
-	e.rep.Resumed = len(e.cleanup.Unfinished())
+	e.rep.Resumed = e.cleanup.Unfinished()
 	if budget != nil && e.rep.Resumed > 0 {
 		expirationPlan{}.addTo(e.rep, tbl)
 		if err := e.sweep(ctx); err != nil || plan.empty() || budget.IsExhausted() {
