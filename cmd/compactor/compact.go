@@ -29,7 +29,6 @@ func compactCommand(env cmdline.Env) *cli.Command {
 func compactFlags() []cli.Flag {
 	return append(compactPolicyFlags(),
 		rewriteAllFlag(),
-		&cli.BoolFlag{Name: "rewrite-deletes", Usage: "convert equality deletes to position deletes (deletion vectors in format v3)", Category: inputCategory},
 		verifyFlag(),
 		cmdline.DryRunFlag(),
 	)
@@ -116,11 +115,10 @@ func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 	}
 
 	return maintenance.CompactOptions{
-		RewriteAll:     cmdline.Bool(c, "rewrite-all"),
-		RewriteDeletes: cmdline.Bool(c, "rewrite-deletes"),
-		Verify:         cmdline.Bool(c, "verify"),
-		Shard:          shard,
-		Spark:          onSpark,
+		RewriteAll: cmdline.Bool(c, "rewrite-all"),
+		Verify:     cmdline.Bool(c, "verify"),
+		Shard:      shard,
+		Spark:      onSpark,
 	}, nil
 }
 

@@ -37,6 +37,7 @@ func inputKeyFlags() []cmdline.KeyFlag {
 		{Flag: "min-input-files", Key: "defaults.compact.min_input_files", Usage: "rewrite any file group with at least `N` files"},
 		{Flag: "delete-file-threshold", Key: "defaults.compact.delete_file_threshold", Usage: "rewrite a file with at least `N` delete files"},
 		{Flag: "delete-ratio-threshold", Key: "defaults.compact.delete_ratio_threshold", Usage: "rewrite a file when at least this `RATIO` of its rows is deleted"},
+		{Flag: "rewrite-deletes", Key: "defaults.compact.rewrite_deletes", Usage: "convert equality deletes to position deletes; with the flag, without waiting for more"},
 		{Flag: "max-overlap", Key: "defaults.compact.max_overlap", Usage: "in a sorted or clustered table, rewrite files where more than `N` key ranges overlap"},
 		{Flag: "min-partition-idle", Key: "defaults.compact.min_partition_idle", Usage: "skip partitions that were written to in the last `DURATION`"},
 		{Flag: "active-partition-threshold", Key: "defaults.compact.active_partition_threshold", Usage: "compact an active partition anyway once it has `N` small files"},

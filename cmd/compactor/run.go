@@ -36,7 +36,7 @@ func onRunUsageError(c *cli.Context, err error, isSubcommand bool) error {
 		name  string
 		flags []cmdline.KeyFlag
 	}{
-		{"compact", append(compactKeyFlags(), cmdline.KeyFlag{Flag: "rewrite-deletes", Key: "defaults.compact.rewrite_deletes"})},
+		{"compact", compactKeyFlags()},
 		{"manifests", manifestsKeyFlags()},
 		{"statistics", statisticsKeyFlags()},
 		{"expire", expireKeyFlags()},

@@ -2,6 +2,7 @@ package action
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -86,6 +87,8 @@ func planOptions(t runner.Target) planner.Options {
 		MinInputFiles:            p.MinInputFiles,
 		DeleteFileThreshold:      p.DeleteFileThreshold,
 		DeleteRatioThreshold:     p.DeleteRatioThreshold,
+		ConvertDeletes:           p.RewriteDeletes,
+		EagerDeletes:             p.RewriteDeletes && hasFlag(t, "rewrite_deletes"),
 		MaxOverlap:               p.MaxOverlap,
 		Where:                    p.Where,
 		MinPartitionIdle:         time.Duration(p.MinPartitionIdle),
@@ -102,6 +105,14 @@ func planOptions(t runner.Target) planner.Options {
 	}
 }
 
+// hasFlag reports whether the command sets one of the given keys of compact, which a policy does for every run.
+func hasFlag(t runner.Target, keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool {
+		flag, _ := t.Runner.Config.FlagOf("defaults.compact." + key)
+		return flag != ""
+	})
+}
+
 // options returns the arguments of a compaction, whether it is distributed or not.
 func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endProgress func()) {
 	r := t.Runner
@@ -114,7 +125,6 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 			MaxDuration:    r.Budget.MaxDuration,
 			BytesPerSecond: r.Budget.BytesPerSecond / 2, // Every byte is read and then written.
 		},
-		RewriteDeletes:    p.RewriteDeletes,
 		Parallel:          r.Budget.ParallelGroups,
 		TempDir:           r.Budget.TempDir,
 		ClaimOnlyCommits:  p.ClaimScope == "commit",

@@ -192,8 +192,7 @@ var faultTestSteps = map[string]struct {
 	}, run: compactStep(maintenance.CompactOptions{MinInputFiles: 2})},
 	"convert to position deletes": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("2") }, run: compactStep(steptest.ConvertOptions())},
 	"convert to deletion vectors": {setup: func(f *steptest.Fixture) { f.CreateWithEqualityDeletes("3") }, run: compactStep(steptest.ConvertOptions())},
-	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(maintenance.CompactOptions{RewriteDeletes: true})},
-	"merge equality deletes":      {setup: (*steptest.Fixture).CreateWithDeletedKeys, run: compactStep(maintenance.CompactOptions{})},
+	"merge position deletes":      {setup: func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, run: compactStep(maintenance.CompactOptions{RewriteDeletes: new(true)})},
 	"manifests": {setup: func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, run: func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
 		return f.WithContext(ctx).From(tbl).Apply(maintenance.ManifestsOptions{})
 	}},

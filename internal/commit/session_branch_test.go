@@ -28,7 +28,7 @@ var branchSteps = map[string]branchStep{
 	"compact":   compactStep(maintenance.CompactOptions{MinInputFiles: 2}),
 	"unclaimed": compactStep(maintenance.CompactOptions{MinInputFiles: 2, ClaimScope: "commit"}),
 	"filtered":  compactStep(maintenance.CompactOptions{MinInputFiles: 2, Where: "id >= 100"}),
-	"deletes":   compactStep(maintenance.CompactOptions{MinInputFiles: 100, DeleteRatioThreshold: 1, RewriteDeletes: true}),
+	"deletes":   compactStep(maintenance.CompactOptions{MinInputFiles: 100, DeleteRatioThreshold: 1, RewriteDeletes: new(true)}),
 	"verified": func(ctx context.Context, f *steptest.Fixture, tbl *table.Table) (result.Step, error) {
 		f.Verify = true
 		return f.WithContext(ctx).From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 2})

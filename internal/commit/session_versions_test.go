@@ -77,7 +77,7 @@ func TestSteps_AllFormatVersions(t *testing.T) {
 			f.Verify = true
 			for _, name := range []string{"compact", "compact again"} {
 				checkStep(name, func() (result.Step, error) {
-					return f.Apply(maintenance.CompactOptions{MinInputFiles: 2, RewriteDeletes: true})
+					return f.Apply(maintenance.CompactOptions{MinInputFiles: 2, RewriteDeletes: new(true)})
 				})
 				appendFiles()
 			}

@@ -37,7 +37,7 @@ func TestInheritedStatistics_SurviveCleanup(t *testing.T) {
 		},
 		"manifests": func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) },
 		"deletes": func(f *steptest.Fixture) (result.Step, error) {
-			return f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+			return f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 		},
 		"publish": func(f *steptest.Fixture) (result.Step, error) {
 			return f.Apply(maintenance.PublishOptions{Results: f.RunTasks(f.Load())})

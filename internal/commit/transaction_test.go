@@ -57,7 +57,7 @@ func TestConflict_RebasesOverAppends(t *testing.T) {
 	}{
 		"compact": {func(f *steptest.Fixture) { f.CreateWithFiles(6) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.CompactOptions{}) }},
 		"rewrite deletes": {func(f *steptest.Fixture) { f.CreateWithPositionDeletes() }, func(f *steptest.Fixture) (result.Step, error) {
-			return f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+			return f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 		}},
 		"manifests": {func(f *steptest.Fixture) { f.CreateWithSnapshots(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ManifestsOptions{}) }},
 		"expire":    {func(f *steptest.Fixture) { f.CreateExpirable(4) }, func(f *steptest.Fixture) (result.Step, error) { return f.Apply(maintenance.ExpireOptions{}) }},

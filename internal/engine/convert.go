@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -225,6 +226,7 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 func (w conversionWriter) flush(ctx context.Context, files []snapshot.File, rows deletefile.Positions) ([]convertedFile, error) {
 	first := files[0].Entry
 	partition := &planner.PartitionDeletes{Spec: *w.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*snapshot.Entry{first}}
+	partition.FileScoped = !property.HasPartitionGranularity(w.tbl) // Later plans then know which files have lost rows.
 	added, err := (&deleteMerger{tbl: w.tbl, storage: w.storage}).write(ctx, partition, rows)
 	if err != nil {
 		return nil, err

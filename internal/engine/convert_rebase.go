@@ -42,6 +42,10 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	}
 
 	changes := manifest.FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: deleteOperation(tbl)}
+	if !head.Snapshot.HasEqualityDeletesSince(tbl, head.Request.Options.Now.Add(-history.MaxJobDuration)) {
+		changes.Operation = table.OpReplace // Every running rewrite has read the equality deletes, and every stream skips a replace.
+	}
+
 	added := make(map[iceberg.DataFile]bool)
 	for _, o := range c.outputs {
 		if !added[o.deletes] {

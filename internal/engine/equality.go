@@ -18,6 +18,7 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
 
@@ -258,4 +259,18 @@ func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, dele
 // hasEqualityDeletes reports whether equality deletes apply to a group.
 func hasEqualityDeletes(g planner.Group) bool {
 	return slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return len(f.Applied.Equality) > 0 })
+}
+
+// decodeKeys calls visit for consecutive batches of the keys in an equality delete file.
+func decodeKeys(ctx context.Context, reader *datafile.Reader, columns *schema.Schema, d *snapshot.Entry, visit func(rows int, keys []*column.Vector) error) error {
+	err := reader.Open(d.File, func(file *splice.File) error {
+		if err := datafile.CheckStoresKeys(file); err != nil {
+			return err
+		}
+		return file.Decode(ctx, columns, reader.Options, visit)
+	})
+	if err != nil {
+		return fmt.Errorf("read equality deletes %w", parquet.InFile(d.Path(), err))
+	}
+	return nil
 }

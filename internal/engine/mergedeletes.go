@@ -67,7 +67,7 @@ func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
 
 // Changes returns the file changes that commit d. A new file gets the highest data sequence number of
 // the files it replaces. That is safe because position deletes reference only data files that the old
-// files applied to, and because equality deletes are merged only if they apply to the same data files.
+// files applied to.
 func (d DeleteRewrite) Changes() manifest.FileChanges {
 	changes := manifest.FileChanges{SnapshotID: d.SnapshotID}
 	changes.Remove = append(append(changes.Remove, d.Unused...), d.Merged...)
@@ -174,10 +174,6 @@ func (d *DeleteRewrite) omitMergedFromUnused() {
 
 // mergePartition writes and verifies the new delete files of a partition.
 func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionDeletes) ([]iceberg.DataFile, error) {
-	if s.IsEquality() {
-		return m.mergeKeys(ctx, s)
-	}
-
 	rows, err := m.readPositions(ctx, s)
 	if err != nil {
 		return nil, err

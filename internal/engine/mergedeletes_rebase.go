@@ -42,7 +42,7 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 		sources = append(sources, p.source)
 	}
 	for i, current := range planner.RefreshMerges(tbl, head, sources) {
-		if current != nil && d.version == out.version && d.staysValid(sources[i], current, head.Snapshot) {
+		if current != nil && d.version == out.version && maps.Equal(mergeInputs(d.snapshot, sources[i]), mergeInputs(head.Snapshot, current)) {
 			out.replace(current, d.partitions[i].added)
 		}
 	}
@@ -50,16 +50,6 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 	out.Remaining = d.Remaining + len(d.partitions) - len(out.partitions)
 	out.omitMergedFromUnused()
 	return out, nil
-}
-
-// staysValid reports whether the result of source is also that of current, the same merge in the snapshot head.
-func (d DeleteRewrite) staysValid(source, current *planner.PartitionDeletes, head *snapshot.Snapshot) bool {
-	if source.IsEquality() {
-		sameSequence := func(a, b *snapshot.Entry) bool { return a.Sequence == b.Sequence }
-		return slices.EqualFunc(source.Deletes, current.Deletes, sameSequence) && findDivided(head, current) == nil
-	}
-
-	return maps.Equal(mergeInputs(d.snapshot, source), mergeInputs(head, current))
 }
 
 // mergeInput is the state of a delete file or data file that the result of a merge depends on.

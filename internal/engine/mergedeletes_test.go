@@ -37,8 +37,9 @@ func (e *fixture) rewriteDeletes(eager bool) DeleteRewrite {
 }
 
 func (e *fixture) prepareDeletes(o planner.Options, eager bool) (DeleteRewrite, error) {
+	o.EagerDeletes = eager
 	tbl, p := e.Load(), e.plan(o)
-	return RewriteDeletes(e.T.Context(), tbl, tableio.New(), p, planner.NewMerges(tbl, p, planner.MergeOptions{Eager: eager}))
+	return RewriteDeletes(e.T.Context(), tbl, tableio.New(), p, planner.NewMerges(tbl, p, nil))
 }
 
 func specOnS(transform iceberg.Transform) iceberg.PartitionSpec {
@@ -138,7 +139,8 @@ func newPositionDeleteTable(t *testing.T, props iceberg.Properties) *fixture {
 }
 
 func countMergeable(p *planner.Plan, tbl *table.Table) int {
-	return planner.NewMerges(tbl, p, planner.MergeOptions{Eager: true}).Files()
+	p.Request.Options.EagerDeletes = true
+	return planner.NewMerges(tbl, p, nil).Files()
 }
 
 // Deletes that exceed the memory limit are left unmerged and reported, even in a dry run.
@@ -151,8 +153,8 @@ func TestRewriteDeletes_ReportsMemoryLimit(t *testing.T) {
 	}
 	e.deletePositions(data[1], many...)
 
-	p := e.plan(planner.Options{Memory: 16 << 10}) // Enough for the plan, but not for the merge.
-	merges := planner.NewMerges(e.Load(), p, planner.MergeOptions{Eager: true})
+	p := e.plan(planner.Options{Memory: 16 << 10, EagerDeletes: true}) // Enough for the plan, but not for the merge.
+	merges := planner.NewMerges(e.Load(), p, nil)
 	files, tooLarge := merges.Files(), merges.TooLarge
 	assert.Zero(t, files)
 	require.Len(t, tooLarge, 1)
@@ -268,11 +270,11 @@ func TestRewriteDeletes_SkipsCrossPartition(t *testing.T) {
 
 func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 	e := newPositionDeleteTable(t, nil)
-	tbl, planned := e.Load(), e.plan(planner.Options{})
+	tbl, planned := e.Load(), e.plan(planner.Options{EagerDeletes: true})
 	storage, err := tbl.FS(t.Context())
 	require.NoError(t, err)
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage.(iceio.WriteFileIO)}
-	scopes := planner.NewMerges(tbl, planned, planner.MergeOptions{Eager: true}).Partitions
+	scopes := planner.NewMerges(tbl, planned, nil).Partitions
 	require.Len(t, scopes, 1)
 	rows, err := m.readPositions(t.Context(), scopes[0])
 	require.NoError(t, err)

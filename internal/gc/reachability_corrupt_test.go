@@ -48,7 +48,7 @@ func corruptPath(f *steptest.Fixture, path string, fromEnd int) {
 // dangling. The deletes must be kept, so that repairing the manifest restores the original rows.
 func TestCorruptPath_KeepsDeleteFiles(t *testing.T) {
 	for _, at := range []int{1, 20, 60, 100} {
-		for version, o := range map[string]maintenance.CompactOptions{"2": {RewriteDeletes: true}, "3": {}} {
+		for version, o := range map[string]maintenance.CompactOptions{"2": {RewriteDeletes: new(true)}, "3": {}} {
 			t.Run(fmt.Sprintf("version %s, %d", version, at), func(t *testing.T) {
 				f := steptest.New(t, steptest.Options{})
 				tbl := f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, version, table.WriteDeleteModeKey, table.WriteModeMergeOnRead))

@@ -20,14 +20,9 @@ import (
 type backlog struct {
 	snapshot *snapshot.Snapshot
 	options  Options
-	keys     equalityRules
 	marked   map[*snapshot.Entry]bool
-	// lastOutput has the highest sequence number of an earlier run's output, by scope. Delete files that
-	// have arrived since are merged, so their number is no reason to rewrite data.
-	lastOutput map[string]int64
 	// lastDelete has the time at which the newest delete file was added, by scope.
 	lastDelete map[string]time.Time
-	settling   map[*snapshot.Entry]bool // marked because their equality deletes have stopped
 
 	highestRatio float64 // of deleted rows in a scope
 }
@@ -42,10 +37,8 @@ func (b *backlog) reachesRatio(deleted, rows int64) bool {
 // globalScope is the scope of the equality deletes that apply to all partitions.
 const globalScope = ""
 
-func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules, addedAt func(*snapshot.Entry) time.Time) *backlog {
-	b := &backlog{snapshot: s, options: o, keys: keys, marked: make(map[*snapshot.Entry]bool), lastOutput: make(map[string]int64)}
-	b.settling = make(map[*snapshot.Entry]bool)
-	b.lastDelete = make(map[string]time.Time)
+func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) time.Time) *backlog {
+	b := &backlog{snapshot: s, options: o, marked: make(map[*snapshot.Entry]bool), lastDelete: make(map[string]time.Time)}
 	needed := s.NeededEquality(func(*snapshot.Entry) bool { return true })
 	for _, d := range s.Deletes.All {
 		matters := needed[d] || d.File.ContentType() != iceberg.EntryContentEqDeletes
@@ -54,17 +47,10 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules, addedAt fu
 		}
 	}
 
-	scopes := s.ByPartition()
-	for _, e := range slices.Concat(s.Data, s.Deletes.All) {
-		if IsOutput(e) {
-			scope := e.Scope()
-			b.lastOutput[scope], b.lastOutput[globalScope] = max(b.lastOutput[scope], e.Sequence), max(b.lastOutput[globalScope], e.Sequence)
-		}
-	}
-
 	if s.IsPartial() { // The deletes would be weighed against too few rows.
 		return b
 	}
+	scopes := s.ByPartition()
 	for scope, data := range scopes {
 		b.markPartition(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
 	}
@@ -75,69 +61,32 @@ func findBacklog(s *snapshot.Snapshot, o Options, keys equalityRules, addedAt fu
 	scopes[globalScope] = s.Data
 	for scope, deletes := range s.Deletes.EqualityByScope() {
 		deletes = slices.DeleteFunc(oldestFirst(deletes), func(d *snapshot.Entry) bool { return !needed[d] })
-		if len(deletes) == 0 {
-			continue
-		}
-		data := slices.DeleteFunc(oldestFirst(scopes[scope]), func(e *snapshot.Entry) bool {
-			return e.Sequence >= deletes[len(deletes)-1].Sequence || !slices.ContainsFunc(s.Deletes.Equality(e), e.MayMatch)
-		})
-
-		scale := b.scale(scope, scopes[scope])
-		b.markOldest(data, deletes, scope, scale)
-		b.markQuiet(data, deletes, scale)
+		b.markOldest(oldestFirst(mayMatch(s, scopes[scope], deletes)), deletes, b.scale(scope, scopes[scope]))
 	}
 	return b
 }
 
-// quietFor returns how long the partition of e has received no deletes. It is 0 if deleted rows are no reason for a rewrite.
-func (b *backlog) quietFor(e *snapshot.Entry) time.Duration {
-	if b.options.DeleteRatioThreshold > 1 {
-		return 0
+// mayMatch returns the data files of a scope from which its equality deletes may remove rows.
+func mayMatch(s *snapshot.Snapshot, data, deletes []*snapshot.Entry) []*snapshot.Entry {
+	var newest int64
+	for _, d := range deletes {
+		newest = max(newest, d.Sequence)
 	}
-	return b.options.Now.Sub(b.lastDelete[e.Scope()])
+	return slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
+		return e.Sequence >= newest || !slices.ContainsFunc(s.Deletes.Equality(e), e.MayMatch)
+	})
 }
 
 // slowsQuietPartition reports whether position deletes justify a rewrite in the partition of e before they reach the
 // delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
 func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
-	return ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= quietOverhead && b.quietFor(e) >= quietPeriod
-}
-
-// markQuiet marks all data files that equality deletes may match, if those have stopped and slow readers enough.
-func (b *backlog) markQuiet(data, deletes []*snapshot.Entry, scale int64) {
-	var cost ReadCost
-	var settledRows int64
-	for _, e := range slices.Concat(data, deletes) {
-		cost.Add(e.File)
-		if isSettled(e) {
-			settledRows += e.File.Count()
-		}
-	}
-	hasSettled := 2*settledRows > cost.Rows
-	cost.Rows *= scale
-
-	if cost.justifiesSettling(b.quietFor(deletes[len(deletes)-1]), hasSettled) {
-		for _, e := range data {
-			b.settling[e] = true
-		}
-	}
+	isQuiet := b.options.Now.Sub(b.lastDelete[e.Scope()]) >= quietPeriod
+	return isQuiet && b.options.DeleteRatioThreshold <= 1 && ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= minGain
 }
 
 // includes reports whether a data file with the given deletes should be rewritten.
 func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
-	lastOutput, isMaintained := b.lastOutput[e.Scope()]
-	files := 0
-	for _, d := range applied.Positional {
-		files += boolToInt(!isMaintained || d.Sequence <= lastOutput)
-	}
-	isSlow := b.settling[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
-	return b.marked[e] || isSlow || b.options.exceedsDefaultLimit(files, e.File.FileSizeBytes())
-}
-
-// countEquality returns 1 if an equality delete counts toward the limit on delete files, and otherwise 0.
-func (b *backlog) countEquality(d *snapshot.Entry, scope string) int {
-	lastOutput, isMaintained := b.lastOutput[scope]
-	return boolToInt(!isMaintained || d.Sequence <= lastOutput || !b.keys.canMerge(d))
+	return b.marked[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
 }
 
 // scale returns how many times more data files a scope has than were loaded. A batch that weighed
@@ -176,12 +125,12 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 // markOldest marks the data files of one scope, until the remaining files are below the thresholds.
 // They must also be below them without the files that this run may rewrite for their size. Otherwise
 // the next run would weigh the same deletes against less data and have work again.
-func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string, scale int64) {
+func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 	for {
-		selected := b.selectFiles(data, deletes, scope, scale)
+		selected := b.selectFiles(data, deletes, scale)
 		if len(selected) == 0 {
 			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool { return b.options.HasWrongSize(e.File) })
-			selected = b.selectFiles(wellSized, deletes, scope, scale)
+			selected = b.selectFiles(wellSized, deletes, scale)
 		}
 		if len(selected) == 0 {
 			return
@@ -199,25 +148,22 @@ func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scope string, scal
 // selectFiles returns the oldest data files whose rewrite brings the remaining equality deletes below
 // the thresholds. Both lists are sorted oldest first. Each delete record is assumed to remove one row,
 // as in an upsert.
-func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scope string, scale int64) []*snapshot.Entry {
+func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scale int64) []*snapshot.Entry {
 	var rows, bytes, records int64
 	for _, e := range data {
 		rows += e.File.Count()
 		bytes += e.File.FileSizeBytes()
 	}
-	files := 0
 	for _, d := range deletes {
 		records += d.File.Count()
-		files += b.countEquality(d, scope)
 	}
 
 	for i, e := range data {
 		for len(deletes) > 0 && deletes[0].Sequence <= e.Sequence {
 			records -= deletes[0].File.Count()
-			files -= b.countEquality(deletes[0], scope)
 			deletes = deletes[1:]
 		}
-		if !b.reachesRatio(records, rows*scale) && !b.options.exceedsDefaultLimit(files, bytes*scale) {
+		if !b.reachesRatio(records, rows*scale) && !b.options.exceedsDefaultLimit(len(deletes), bytes*scale) {
 			return data[:i]
 		}
 		rows -= e.File.Count()

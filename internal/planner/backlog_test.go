@@ -23,15 +23,16 @@ func TestPlan_BoundsDeleteFiles(t *testing.T) {
 		options        Options
 		rewritten      int
 	}{
-		"most rows deleted":          {files: 1, deletes: 48, records: 19, rewritten: 1},
-		"same deletes, large table":  {files: 100, deletes: 48, records: 19},
-		"one large delete file":      {files: 10, deletes: 1, records: 3500, rewritten: 10},
-		"a handful of deletes":       {files: 1, deletes: 5, records: 1},
-		"many files for the data":    {files: 1, deletes: 128, records: 1, rewritten: 1},
-		"below the upper limit":      {files: 100, deletes: 999, records: 1},
-		"at the upper limit":         {files: 100, deletes: 1000, records: 1, rewritten: 100},
-		"explicit threshold":         {files: 100, deletes: 1000, records: 1, options: Options{DeleteFileThreshold: 5000}},
-		"many position delete files": {files: 1, deletes: 128, records: 1, position: true, rewritten: 1},
+		"most rows deleted":           {files: 1, deletes: 48, records: 19, rewritten: 1},
+		"same deletes, large table":   {files: 100, deletes: 48, records: 19},
+		"one large delete file":       {files: 10, deletes: 1, records: 3500, rewritten: 10},
+		"a handful of deletes":        {files: 1, deletes: 5, records: 1},
+		"many files for the data":     {files: 1, deletes: 128, records: 1, rewritten: 1},
+		"below the upper limit":       {files: 100, deletes: 999, records: 1},
+		"at the upper limit":          {files: 100, deletes: 1000, records: 1, rewritten: 100},
+		"explicit threshold":          {files: 100, deletes: 1000, records: 1, options: Options{DeleteFileThreshold: 5000}},
+		"position deletes are merged": {files: 1, deletes: 128, records: 1, position: true},
+		"converted":                   {files: 1, deletes: 128, records: 7, options: Options{ConvertDeletes: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			entries := dataEntries(t, tbl, slices.Repeat([]int64{512 * mib}, c.files)...)

@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -17,6 +18,18 @@ const (
 	conversionRowBytes = 8
 )
 
+// A conversion scans the key columns of the data files, however few keys it looks for. So that its cost follows new
+// data, the deletes of a large table wait until they justify that scan.
+const (
+	// cheapScanRows is the number of rows in a table that any run may scan.
+	cheapScanRows = 5_000_000
+	// The rows that each key and each delete file justify.
+	scanRowsPerKey  = 1000
+	scanRowsPerFile = 100_000
+	// maxConversionDelay is how long a delete may wait. Like quietPeriod, it is far from the period of any common job.
+	maxConversionDelay = 19 * time.Hour
+)
+
 // Conversion is the work of replacing equality deletes with position deletes or deletion vectors.
 type Conversion struct {
 	// Files are the data files to cover, by partition and from oldest to newest.
@@ -25,6 +38,9 @@ type Conversion struct {
 	Deletes []*snapshot.Entry
 	// Skipped lists the data files that keep equality deletes in the table.
 	Skipped []Skip
+	// Waiting has the most equality delete files and keys that a partition keeps, because they are not due or
+	// Options.ConvertDeletes is false.
+	Waiting ReadCost
 }
 
 // NewConversion plans the conversion of the data files of p that are neither in c nor in the rewritten groups.
@@ -34,11 +50,16 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 		return Conversion{}
 	}
 
+	isRewritten := entriesOf(rewritten)
+	isDue, waiting := p.findDueDeletes(isRewritten)
+	if len(isDue) == 0 {
+		return Conversion{Waiting: waiting}
+	}
+
 	// Divide the uncovered data files that have equality deletes into files that can be converted and files that block
 	// the removal of their deletes.
 	var files []snapshot.File
 	var skipped Skips
-	isRewritten := entriesOf(rewritten)
 	blocked := make(snapshot.OldestData)
 	for _, e := range p.Snapshot.Data {
 		applied, _ := p.Snapshot.Deletes.ForFile(e) // An error would have kept the snapshot from loading.
@@ -62,7 +83,7 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 
 	removable := make(map[*snapshot.Entry]bool)
 	for _, d := range c.DeletesIn(tbl.Metadata(), p.Snapshot) {
-		removable[d] = !blocked.Needs(tbl.Metadata(), d)
+		removable[d] = isDue[d] && !blocked.Needs(tbl.Metadata(), d)
 	}
 	files = slices.DeleteFunc(files, func(f snapshot.File) bool {
 		return !slices.ContainsFunc(f.Applied.Equality, func(d *snapshot.Entry) bool { return removable[d] })
@@ -76,7 +97,46 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 		Files:   files,
 		Deletes: slices.DeleteFunc(snapshot.EqualityDeletes(files), func(d *snapshot.Entry) bool { return !removable[d] }),
 		Skipped: slices.DeleteFunc(skipped, func(s Skip) bool { return slices.Contains(p.Skipped, s) }),
+		Waiting: waiting,
 	}
+}
+
+// findDueDeletes returns the equality deletes to convert in this run, and the value of Conversion.Waiting.
+func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*snapshot.Entry]bool, waiting ReadCost) {
+	s, o := p.Snapshot, p.Request.Options
+	data := s.ByPartition()
+	data[globalScope] = s.Data
+	needed := s.NeededEquality(func(e *snapshot.Entry) bool { return !isRewritten[e] })
+	isOverdue := func(d *snapshot.Entry) bool { return o.Now.Sub(p.files.addedAt(d)) >= maxConversionDelay }
+
+	isDue = make(map[*snapshot.Entry]bool)
+	for scope, deletes := range s.Deletes.EqualityByScope() {
+		var cost ReadCost
+		for _, d := range deletes {
+			if needed[d] || s.IsPartial() {
+				cost.Add(d.File)
+			}
+		}
+
+		// Without all data files, the table's totals decide. Batches that share a delete then agree.
+		scan := ReadCost{Files: int64(p.Live.EqualityFiles), Keys: p.Live.EqualityRecords, Rows: p.Live.Rows}
+		if !s.IsBatch() && !s.IsPartial() {
+			scan = cost
+			for _, e := range mayMatch(s, data[scope], deletes) {
+				scan.Rows += e.File.Count()
+			}
+		}
+		isJustified := p.Live.Rows <= cheapScanRows || scan.Rows <= scanRowsPerKey*scan.Keys+scanRowsPerFile*scan.Files
+
+		if o.ConvertDeletes && (o.EagerDeletes || isJustified || slices.ContainsFunc(deletes, isOverdue)) {
+			for _, d := range deletes {
+				isDue[d] = true
+			}
+		} else {
+			waiting = ReadCost{Files: max(waiting.Files, cost.Files), Keys: max(waiting.Keys, cost.Keys)}
+		}
+	}
+	return isDue, waiting
 }
 
 // NextConversion returns as many files of the remaining conversion as one commit should cover.

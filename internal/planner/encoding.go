@@ -57,7 +57,7 @@ type fileRecord struct {
 	PositionBased                          []int `json:",omitempty"`
 	EqualityList, EqualityCount            int   `json:",omitempty"`
 	Small, Large, TooManyDeletes, Overlaps bool  `json:",omitempty"`
-	LongRowGroups, Settles                 bool  `json:",omitempty"`
+	LongRowGroups                          bool  `json:",omitempty"`
 }
 
 // Encode calls emit with a series of records, from which DecodeGroup restores the group without
@@ -91,7 +91,7 @@ func (g Group) Encode(emit func(record any) error) error {
 		m := g.markOf(f)
 		record := fileRecord{
 			Entry: entry, LiveBytes: m.liveBytes, PositionBased: deletes.indexes(f.Applied.PositionBased()),
-			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps, LongRowGroups: m.longRowGroups, Settles: m.settles,
+			Small: m.small, Large: m.large, TooManyDeletes: m.tooManyDeletes, Overlaps: m.overlaps, LongRowGroups: m.longRowGroups,
 		}
 		if n := len(f.Applied.Equality); n > 0 {
 			record.EqualityList = deletes.listIndex[&f.Applied.Equality[n-1]]
@@ -285,7 +285,7 @@ func (d *groupDecoder) readFile() (snapshot.File, error) {
 
 	d.marks[e.Path()] = mark{
 		liveBytes: r.LiveBytes, small: r.Small, large: r.Large, tooManyDeletes: r.TooManyDeletes, overlaps: r.Overlaps,
-		longRowGroups: r.LongRowGroups, settles: r.Settles,
+		longRowGroups: r.LongRowGroups,
 	}
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, nil
 }

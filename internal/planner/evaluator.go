@@ -54,7 +54,6 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
-	m.settles = backlog && v.backlog.settling[e]
 
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
@@ -81,7 +80,7 @@ func (v *evaluator) isCandidate(m mark) bool {
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {
 	if v.backlog == nil {
-		v.backlog = findBacklog(v.snapshot, v.options, newEqualityRules(v.schema, v.specs, v.snapshot), v.addedAt)
+		v.backlog = findBacklog(v.snapshot, v.options, v.addedAt)
 	}
 	return v.backlog.includes(e, applied)
 }

@@ -64,7 +64,6 @@ type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
 	overlaps                     bool // selected because it overlaps too many files
-	settles                      bool // selected because its equality deletes have stopped
 	lacksLayout                  bool // not known to have the layout that coldfront.sort-key requires
 	longRowGroups                bool // known to lack it, which justifies a rewrite of this file alone
 

@@ -16,50 +16,31 @@ import (
 	"compactor/internal/parallel"
 )
 
-// Merges is the work of merging delete files.
+// Merges is the work of merging position delete files.
 type Merges struct {
 	// Partitions can be merged. TooLarge were requested, but are skipped for lack of memory.
 	Partitions []*PartitionDeletes
 	TooLarge   []Skip
-	// EqualityLeft has the most equality delete files and keys that a partition has after the merges, or
-	// that only the rewrite of its data files removes.
-	EqualityLeft ReadCost
 
 	memory, reserved int64 // see Options
 }
 
-// MergeOptions configures NewMerges.
-type MergeOptions struct {
-	// Eager merges as few as two position delete files in any partition, and combines those of different
-	// data files unless the table has file granularity. From format version 3, it replaces them with
-	// deletion vectors.
-	Eager bool
-	// Rewritten are groups to treat as committed. The result then predicts the merges that follow the
-	// rewrite, and must not be executed.
-	Rewritten []Group
-}
-
 // NewMerges plans the merges of the delete files in p's snapshot. Files that apply to the same data files are
 // merged by SplitByTier, once a partition has Options.MinInputFiles of them.
-func NewMerges(tbl *table.Table, p *Plan, o MergeOptions) Merges {
+//
+// rewritten are groups to treat as committed. The result then predicts the merges that follow the rewrite, and must
+// not be executed.
+func NewMerges(tbl *table.Table, p *Plan, rewritten []Group) Merges {
 	m := Merges{memory: p.Request.Options.Memory, reserved: p.Request.Options.Reserved}
 	if p.Snapshot == nil || len(p.Snapshot.Deletes.All) == 0 {
 		return m
 	}
 
-	selector := newMergeSelector(tbl, p, o)
-	selected := selector.positionMerges()
-	if !p.Request.Options.ConvertDeletes {
-		var equality []*PartitionDeletes
-		equality, m.EqualityLeft = selector.equalityMerges()
-		selected = append(selected, equality...)
-	}
-
-	for _, s := range selected {
+	for _, s := range newMergeSelector(tbl, p, rewritten).positionMerges() {
 		switch need := m.reserved + s.mergeMemory(); {
 		case m.memory == 0 || need <= m.memory:
 			m.Partitions = append(m.Partitions, s)
-		case o.Eager:
+		case p.Request.Options.EagerDeletes:
 			m.TooLarge = append(m.TooLarge, Skip{
 				Subject: s.Name(tbl),
 				Reason:  fmt.Sprintf("merging its position deletes needs %d bytes of memory, but the limit is %d; raise --memory", need, m.memory),
@@ -96,13 +77,10 @@ func (m Merges) Concurrency() int {
 	return int(max(1, min(parallel.Requests, available/(largest+readerMemory))))
 }
 
-// Memory in bytes per record during a merge.
-const (
-	positionMemory = 32
-	keyMemory      = 96
-)
+// positionMemory is the memory in bytes per record during a merge.
+const positionMemory = 32
 
-// PartitionDeletes is one merge: delete files of the same partition and content type.
+// PartitionDeletes is one merge: position delete files of the same partition.
 type PartitionDeletes struct {
 	Spec    iceberg.PartitionSpec
 	Deletes []*snapshot.Entry
@@ -110,11 +88,6 @@ type PartitionDeletes struct {
 	Data []*snapshot.Entry
 	// FileScoped reports whether each input and each output references a single data file.
 	FileScoped bool
-}
-
-// IsEquality reports whether s merges equality deletes.
-func (s *PartitionDeletes) IsEquality() bool {
-	return s.Deletes[0].File.ContentType() == iceberg.EntryContentEqDeletes
 }
 
 // Name returns a description of s for messages.
@@ -148,9 +121,6 @@ func (s *PartitionDeletes) mergeMemory() int64 {
 	for _, e := range s.Deletes {
 		records += min(e.File.Count(), maxFileRows)
 	}
-	if s.IsEquality() {
-		return records * keyMemory
-	}
 
 	var dataRows int64 // every row of the partition has a bit in the old and in the new deletes
 	for _, data := range s.Data {
@@ -162,7 +132,7 @@ func (s *PartitionDeletes) mergeMemory() int64 {
 // RefreshMerges continues merges in the snapshot of head, a later plan. An element of the result is nil if one
 // of its delete files is no longer live, or if they can no longer be merged.
 func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*PartitionDeletes {
-	selector := newMergeSelector(tbl, head, MergeOptions{})
+	selector := newMergeSelector(tbl, head, nil)
 	out := make([]*PartitionDeletes, len(merges))
 	for i, s := range merges {
 		out[i] = selector.refresh(s)
@@ -172,34 +142,29 @@ func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*
 
 // mergeSelector selects the delete files to merge.
 type mergeSelector struct {
-	MergeOptions
-
+	eager     bool // see Options.EagerDeletes
 	tbl       *table.Table
 	plan      *Plan
 	specs     manifest.Specs
-	data      map[string][]*snapshot.Entry // by Entry.Scope, without Rewritten
-	deletes   map[string][]*snapshot.Entry // by path, without deletion vectors
-	positions map[string][]*snapshot.Entry // position delete files, by Entry.Scope
-	keys      equalityRules
+	data      map[string][]*snapshot.Entry // by Entry.Scope, without the rewritten files
+	deletes   map[string][]*snapshot.Entry // position delete files, by path
+	positions map[string][]*snapshot.Entry // the same, by Entry.Scope
 }
 
-func newMergeSelector(tbl *table.Table, p *Plan, o MergeOptions) *mergeSelector {
+func newMergeSelector(tbl *table.Table, p *Plan, rewritten []Group) *mergeSelector {
 	m := &mergeSelector{
-		MergeOptions: o, tbl: tbl, plan: p, specs: p.files.specs, keys: newEqualityRules(tbl.Schema(), p.files.specs, p.Snapshot),
+		eager: p.Request.Options.EagerDeletes, tbl: tbl, plan: p, specs: p.files.specs,
 		data: make(map[string][]*snapshot.Entry), deletes: make(map[string][]*snapshot.Entry), positions: make(map[string][]*snapshot.Entry),
 	}
-	isRewritten := entriesOf(o.Rewritten)
+	isRewritten := entriesOf(rewritten)
 	for _, e := range p.Snapshot.Data {
 		if !isRewritten[e] {
 			m.data[e.Scope()] = append(m.data[e.Scope()], e)
 		}
 	}
 	for _, e := range p.Snapshot.Deletes.All {
-		if table.IsDeletionVector(e.File) {
-			continue
-		}
-		m.deletes[e.Path()] = append(m.deletes[e.Path()], e)
-		if e.File.ContentType() == iceberg.EntryContentPosDeletes {
+		if e.File.ContentType() == iceberg.EntryContentPosDeletes && !table.IsDeletionVector(e.File) {
+			m.deletes[e.Path()] = append(m.deletes[e.Path()], e)
 			m.positions[e.Scope()] = append(m.positions[e.Scope()], e)
 		}
 	}
@@ -225,7 +190,7 @@ func (m *mergeSelector) positionMerges() (out []*PartitionDeletes) {
 		if len(all.Data) == 0 || !m.canMergePositions(all) {
 			continue
 		}
-		if merges := m.selectPositions(all); m.Eager || m.isSelected(all.Data) && m.isWorthwhile(merges) {
+		if merges := m.selectPositions(all); m.eager || m.isSelected(all.Data) && m.isWorthwhile(merges) {
 			out = append(out, merges...)
 		}
 	}
@@ -245,11 +210,11 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 	}
 
 	switch hasVectors, wantsFileScope := m.tbl.Metadata().Version() >= 3, property.HasFileGranularity(m.tbl); {
-	case hasVectors && !m.Eager: // No writer can add more, and not every reader knows deletion vectors.
+	case hasVectors && !m.eager: // No writer can add more, and not every reader knows deletion vectors.
 		return nil
 	case hasVectors, wantsFileScope && len(byFile[""]) > 0:
 		return []*PartitionDeletes{all}
-	case m.Eager && !wantsFileScope:
+	case m.eager && !wantsFileScope:
 		byFile = map[string][]*snapshot.Entry{"": all.Deletes}
 	}
 
@@ -297,10 +262,6 @@ func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
 	}
 
 	switch {
-	case s.IsEquality():
-		if s.Data = m.dataInScopeOf(s.Deletes[0]); slices.ContainsFunc(s.Deletes, func(d *snapshot.Entry) bool { return !m.canMergeKeys(d) }) {
-			return nil
-		}
 	case !m.canMergePositions(s):
 		return nil
 	case m.tbl.Metadata().Version() >= 3 && len(m.positions[s.Deletes[0].Scope()]) != len(s.Deletes):

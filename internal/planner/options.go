@@ -35,7 +35,7 @@ const (
 	minBatchFiles      = 1000
 )
 
-// The default limit on delete files grows with the data that must be rewritten to remove them.
+// The default limit on equality delete files that are not converted grows with the data that must be rewritten to remove them.
 const (
 	minDeleteFileLimit = 20
 	maxDeleteFileLimit = 1000
@@ -66,8 +66,8 @@ type Options struct {
 	MaxFileSize int64
 	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
 	MinInputFiles int
-	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 allows one
-	// delete file per 4 MiB of the data that they apply to, at least 20 and at most 1000.
+	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 limits only
+	// unconverted equality delete files: to one per 4 MiB of the data that they apply to, at least 20 and at most 1000.
 	DeleteFileThreshold int
 	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors
 	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
@@ -76,6 +76,10 @@ type Options struct {
 	// ConvertDeletes declares that the caller converts equality deletes; see [NewConversion]. They then
 	// make a file a candidate only through DeleteFileThreshold.
 	ConvertDeletes bool `json:",omitempty"`
+	// EagerDeletes converts equality deletes without waiting for more. It also merges as few as two position delete
+	// files, and combines those of different data files unless the table has file granularity. From format version 3,
+	// it replaces them with deletion vectors.
+	EagerDeletes bool `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
 	MaxGroupBytes int64
 	// MaxOverlap makes files candidates where more than this many overlap in the sort or clustering

@@ -4,18 +4,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 )
 
-// A partial snapshot is enough for the work of most scheduled runs, which merge new small files and new equality
-// deletes. Any other work that it shows is left to a full plan.
+// A partial snapshot is enough for the work of most scheduled runs, which merge new small files. Any other work
+// that it shows is left to a full plan.
 
-// maxUnplannedDeletes is the number of delete files that a partition may receive between full plans, unless a
-// partial plan can merge them.
+// maxUnplannedDeletes is the number of delete files that a partition may receive between full plans.
 const maxUnplannedDeletes = 20
 
 // ColdOptions returns the options that keep those manifests hot that the next plans of tbl need. previous may be nil.
@@ -40,18 +38,18 @@ func HasRecentWrites(meta table.Metadata, now time.Time) bool {
 		if now.Sub(time.UnixMilli(s.TimestampMs)) >= quietPeriod {
 			break
 		}
-		if s.Summary == nil || s.Summary.Operation != table.OpReplace {
+		if s.Summary == nil || !history.PreservesRows(s.Summary) {
 			return true
 		}
 	}
 	return false
 }
 
-// HasAged reports whether a partition of an unchanged table may have become quiet or idle since a plan was made.
+// HasAged reports whether time alone may have created work in an unchanged table since a plan was made.
 func HasAged(meta table.Metadata, minPartitionIdle time.Duration, plannedAt time.Time) bool {
 	now := time.Now()
 	for _, s := range meta.Snapshots() {
-		for _, age := range []time.Duration{quietPeriod, minPartitionIdle} {
+		for _, age := range []time.Duration{quietPeriod, maxConversionDelay, minPartitionIdle} {
 			if at := time.UnixMilli(s.TimestampMs).Add(age); age > 0 && at.After(plannedAt) && !at.After(now) {
 				return true
 			}
@@ -79,20 +77,12 @@ func (p *Plan) dependsOnUnread(g Group) bool {
 
 // hasUnplannedDeletes reports whether the deletes of unread files may call for a rewrite, a merge or a conversion.
 func (p *Plan) hasUnplannedDeletes() bool {
-	deletes := p.Snapshot.UnplannedDeletes()
-	if o := p.Request.Options; o.ConvertDeletes || o.DeleteFileThreshold > 0 {
-		return len(deletes) > 0
-	}
-
-	keys := newEqualityRules(p.files.schema, p.files.specs, p.Snapshot)
-	hasData := p.Snapshot.ByPartition()
 	counts := make(map[string]int)
-	for _, d := range deletes {
-		scope := d.Scope()
-		isMerged := d.File.ContentType() == iceberg.EntryContentEqDeletes && keys.canMerge(d) && len(hasData[scope]) > 0
-		if counts[scope] += boolToInt(!isMerged); counts[scope] >= maxUnplannedDeletes {
+	for _, d := range p.Snapshot.UnplannedDeletes() {
+		if counts[d.Scope()]++; counts[d.Scope()] >= maxUnplannedDeletes || p.Request.Options.DeleteFileThreshold > 0 {
 			return true
 		}
 	}
-	return false
+	isDue, _ := p.findDueDeletes(nil)
+	return len(isDue) > 0
 }

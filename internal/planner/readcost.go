@@ -1,12 +1,12 @@
 package planner
 
 import (
-	"time"
-
 	"github.com/apache/iceberg-go"
 )
 
 const (
+	// minGain is how much slower than a fresh table a scan must be for a rewrite to pay.
+	minGain = 0.1
 	// keyCost is how many rows a reader scans in the time that it spends on one key of an equality delete. Iceberg
 	// Java loads the key again for each data file, and DuckDB compares it with every row.
 	keyCost = 20
@@ -51,31 +51,4 @@ func (c ReadCost) liveRows() int64 { return max(1, c.Rows-c.DeletedRows) }
 // deleteOverhead returns the cost of the deletes relative to that of the live rows.
 func (c ReadCost) deleteOverhead() float64 {
 	return (float64(c.DeletedRows) + keyCost*float64(c.Keys)) / float64(c.liveRows())
-}
-
-// The delete overhead that justifies the rewrite of files that receive no more deletes.
-const (
-	// quietOverhead is reached if 9% of the rows are deleted by position, or if there are keys for 0.5%.
-	quietOverhead = 0.1
-	// settledOverhead applies to files that such a rewrite has written. Their writer has paused before and returned, and a
-	// daily or weekly upsert must not cause a rewrite each time.
-	settledOverhead = 1.0
-)
-
-// cheapRowsPerKey is a write amplification at which even a daily rewrite is acceptable.
-const cheapRowsPerKey = 6
-
-// justifiesSettling reports whether files should be rewritten for their equality deletes, the last of which arrived
-// quietFor ago. A rewrite is paid once and readers keep paying, so the overhead is multiplied by the quiet weeks. The
-// first pause is taken for the end of the stream, and counts as at least a week.
-func (c ReadCost) justifiesSettling(quietFor time.Duration, hasSettled bool) bool {
-	weeks := quietFor.Hours() / (7 * 24)
-	switch {
-	case quietFor < quietPeriod:
-		return false
-	case hasSettled:
-		return c.deleteOverhead()*weeks >= settledOverhead || c.Rows <= cheapRowsPerKey*c.Keys
-	default:
-		return c.deleteOverhead()*max(1, weeks) >= quietOverhead
-	}
 }

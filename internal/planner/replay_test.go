@@ -49,7 +49,10 @@ func newReplay(t *testing.T, sorted bool) *replay {
 	r := &replay{
 		t: t, meta: newTestTable(t, spec, nil).Metadata(), random: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1e9, 0), times: map[int64]time.Time{},
 		// These are the settings of the command line.
-		options: Options{MaxOverlap: 6, MaxGroupBytes: 2 * replayTarget, MaxOverlapBytes: 7 * replayTarget, MaxSortBytes: DefaultMaxGroupBytes},
+		options: Options{
+			ConvertDeletes: true, MaxOverlap: 6,
+			MaxGroupBytes: 2 * replayTarget, MaxOverlapBytes: 7 * replayTarget, MaxSortBytes: DefaultMaxGroupBytes,
+		},
 	}
 	if sorted {
 		r.options.SortBy = "id"
@@ -158,12 +161,31 @@ func (r *replay) run() (replaced int) {
 	}
 
 	r.removeUnusedDeletes()
+	replaced += r.convert()
 	tbl, p := r.plan()
-	for _, s := range NewMerges(tbl, p, MergeOptions{}).Partitions {
+	for _, s := range NewMerges(tbl, p, nil).Partitions {
 		r.merge(s)
 		replaced += len(s.Deletes)
 	}
 	return replaced
+}
+
+// convert spreads the keys that are due evenly over their data files, and returns the number of delete files.
+func (r *replay) convert() int {
+	tbl, p := r.plan()
+	c := NewConversion(tbl, p, new(snapshot.Coverage), nil)
+	var all ReadCost
+	for _, d := range c.Deletes {
+		all.Add(d.File)
+	}
+	for _, f := range c.Files {
+		all.Add(f.Data)
+	}
+	for _, f := range c.Files {
+		r.addPositions(f.Data.Partition()[1000], f.Data.FilePath(), all.Keys*f.Data.Count()/all.Rows)
+	}
+	r.remove(c.Deletes)
+	return len(c.Deletes)
 }
 
 func (r *replay) rewrite(g Group) {
@@ -229,11 +251,7 @@ func (r *replay) merge(s *PartitionDeletes) {
 
 	part := s.Deletes[0].File.Partition()[1000]
 	for _, path := range slices.Sorted(maps.Keys(records)) {
-		if s.IsEquality() {
-			r.addEquality(part, records[path]).Sequence = newest
-		} else {
-			r.addPositions(part, path, records[path]).Sequence = newest
-		}
+		r.addPositions(part, path, records[path]).Sequence = newest
 	}
 }
 
@@ -315,17 +333,16 @@ func TestReplay_BoundsCostAndFiles(t *testing.T) {
 		// The limits on write amplification, and on the mean of smallFiles and of queryFiles. 0 sets none.
 		amplification, small, query float64
 	}{
-		"appends of a 200th":  {runs: 3000, arrive: appends(5, 1.0/200), amplification: 8, small: 4},
-		"appends of a 20th":   {runs: 1000, arrive: appends(5, 1.0/20), amplification: 5, small: 3},
-		"appends of a 5000th": {runs: 6000, arrive: appends(5, 1.0/5000), amplification: 12, small: 5},
-		"one file per run":    {runs: 3000, arrive: appends(1, 1.0/200), amplification: 8, small: 6},
-		"nightly runs":        {runs: 300, interval: 24 * time.Hour, arrive: appends(50, 1.0/200), amplification: 8, small: 4},
-		"late rows":           {runs: 10 * runsPerDay, arrive: lateRows, amplification: 8, small: 6},
-		"six layers":          {runs: 20, layers: []int{6, 6, 6, 6, 6, 2}, sorted: true, arrive: appends(5, 1.0/100), amplification: 8, query: 10},
-		"sorted for 28 days":  {runs: 28 * runsPerDay, layers: []int{20}, sorted: true, arrive: appends(5, 1.0/100), amplification: 15, query: 10},
-		"upserts for a day":   {runs: runsPerDay, layers: []int{20}, arrive: upserts(5, 1.0/100), amplification: 8, query: 20},
-		// Only the first run rewrites the table because of the number of delete files.
-		"upserts, nightly":       {runs: 10, interval: 24 * time.Hour, layers: []int{200}, arrive: upserts(1200, 1), amplification: 25},
+		"appends of a 200th":     {runs: 3000, arrive: appends(5, 1.0/200), amplification: 8, small: 4},
+		"appends of a 20th":      {runs: 1000, arrive: appends(5, 1.0/20), amplification: 5, small: 3},
+		"appends of a 5000th":    {runs: 6000, arrive: appends(5, 1.0/5000), amplification: 12, small: 5},
+		"one file per run":       {runs: 3000, arrive: appends(1, 1.0/200), amplification: 8, small: 6},
+		"nightly runs":           {runs: 300, interval: 24 * time.Hour, arrive: appends(50, 1.0/200), amplification: 8, small: 4},
+		"late rows":              {runs: 10 * runsPerDay, arrive: lateRows, amplification: 8, small: 6},
+		"six layers":             {runs: 20, layers: []int{6, 6, 6, 6, 6, 2}, sorted: true, arrive: appends(5, 1.0/100), amplification: 8, query: 10},
+		"sorted for 28 days":     {runs: 28 * runsPerDay, layers: []int{20}, sorted: true, arrive: appends(5, 1.0/100), amplification: 15, query: 10},
+		"upserts for a day":      {runs: runsPerDay, layers: []int{20}, arrive: upserts(5, 1.0/100), amplification: 8, query: 20},
+		"upserts, nightly":       {runs: 10, interval: 24 * time.Hour, layers: []int{200}, arrive: upserts(1200, 1), amplification: 2},
 		"file-scoped updates":    {runs: runsPerDay, layers: []int{20}, arrive: updates(true), amplification: 12, query: 20},
 		"partition-wide updates": {runs: runsPerDay, layers: []int{20}, arrive: updates(false), amplification: 12, query: 20},
 		"bursts": {runs: 3000, amplification: 8, small: 5, arrive: func(r *replay, run int) {

@@ -164,7 +164,7 @@ const (
 
 // OutputSuffix returns the end of the names of g's outputs, including the extension.
 func (g Group) OutputSuffix() string {
-	if g.settles || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).settles }) {
+	if g.settles {
 		return clusterTag(g.Sorting) + settledSuffix
 	}
 	return clusterTag(g.Sorting) + MergedSuffix

@@ -73,25 +73,13 @@ func compactedReason(s result.Step, missing string, err error) string {
 	return reason
 }
 
-// From either number of equality deletes per query, a conversion is recommended.
-const (
-	manyEqualityFiles = 10
-	manyEqualityKeys  = 1000
-)
-
-// conversionAdvice returns a recommendation if only a conversion can reduce the equality deletes of a query, or "".
+// conversionAdvice returns a note on the equality deletes that are not converted, or "".
 func conversionAdvice(s result.Step) string {
-	var cost string
-	switch {
-	case s.KeysPerQuery >= manyEqualityKeys:
-		cost = fmt.Sprintf("a partition has equality deletes with %s, so queries load them", textfmt.Count(s.KeysPerQuery, "key"))
-	case s.EqualityPerQuery >= manyEqualityFiles:
-		cost = fmt.Sprintf("%d equality delete files of a partition cannot be merged, so queries open them", s.EqualityPerQuery)
-	default:
+	if s.EqualityPerQuery == 0 {
 		return ""
 	}
-	return cost + " until its data files are rewritten; " +
-		"compact.rewrite_deletes (compact --rewrite-deletes) would replace them with one or two position delete files, but can fail Spark streams and a concurrent MERGE"
+	return fmt.Sprintf("a partition keeps up to %s and %s, which slow queries; compact --rewrite-deletes converts them now",
+		textfmt.Count(s.EqualityPerQuery, "equality delete file"), textfmt.Count(s.KeysPerQuery, "key"))
 }
 
 func postponedClause(s result.Step) string {

@@ -39,7 +39,7 @@ type Step struct {
 	DeletesConverted  int                `json:"equality_delete_files_converted,omitempty"` // included in DeletesRemoved
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
 	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
-	EqualityPerQuery  int                `json:"equality_delete_files_per_query,omitempty"` // the most that cannot be merged in a partition
+	EqualityPerQuery  int                `json:"equality_delete_files_per_query,omitempty"` // the most that stay in a partition
 	KeysPerQuery      int64              `json:"equality_delete_keys_per_query,omitempty"`  // the most that stay in a partition
 	GroupsLeft        int                `json:"groups_left"`
 	FilesLeft         int                `json:"files_left"` // input files of the groups that are left, and files that were not planned

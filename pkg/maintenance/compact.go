@@ -37,8 +37,9 @@ type CompactOptions struct {
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
 	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op.
 	RewriteAll bool
-	// RewriteDeletes converts the remaining equality deletes to position deletes, or to deletion vectors in format v3.
-	RewriteDeletes bool `key:"defaults.compact.rewrite_deletes"`
+	// RewriteDeletes converts equality deletes to position deletes, or to deletion vectors in format v3. By default, a
+	// large table waits for enough of them. True converts them at once, and false never does.
+	RewriteDeletes *bool `key:"defaults.compact.rewrite_deletes"`
 
 	// Strategy is "binpack", "sort", "zorder" or "hilbert". The default, "auto", follows the table's sort order.
 	Strategy string `key:"defaults.compact.strategy"`

@@ -6,9 +6,14 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 )
+
+// MaxJobDuration is how long another engine may take from reading a table to publishing its result. It exceeds the three
+// days that Iceberg's orphan removal assumes, and is far from the period of any common job.
+const MaxJobDuration = 79 * time.Hour
 
 // Ancestry yields start and its retained ancestors, newest first. start may be nil, or a snapshot that
 // is not committed yet. Each snapshot is yielded once, even if the parents of corrupt metadata form a

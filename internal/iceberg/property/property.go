@@ -75,3 +75,8 @@ func DeleteCompression(props iceberg.Properties) (iceberg.Properties, bool) {
 func HasFileGranularity(tbl *table.Table) bool {
 	return strings.EqualFold(tbl.Properties()[granularityKey], "file")
 }
+
+// HasPartitionGranularity reports whether the table requests one position delete file per partition.
+func HasPartitionGranularity(tbl *table.Table) bool {
+	return strings.EqualFold(tbl.Properties()[granularityKey], "partition")
+}

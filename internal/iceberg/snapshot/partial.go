@@ -3,7 +3,6 @@ package snapshot
 import (
 	"context"
 	"encoding/binary"
-	"maps"
 	"math"
 	"slices"
 
@@ -18,11 +17,9 @@ import (
 //
 //   - A data file is Borrowed, and never rewritten, unless it is newer than all unread delete manifests.
 //   - A delete file is shared, and never removed, unless it references a single data file that is not Borrowed.
-//   - Equality deletes are merged only if they are newer than all unread data manifests.
 type unreadManifests struct {
-	paths                     map[string]bool
-	newestData, newestDeletes int64 // sequence numbers; -1 without such manifests
-	dataSpecs                 map[int]bool
+	paths         map[string]bool
+	newestDeletes int64 // sequence number; -1 without delete manifests
 
 	// These come from Cold.
 	smallFiles map[uint32]bool
@@ -33,9 +30,6 @@ func (u *unreadManifests) add(m iceberg.ManifestFile, summary ColdManifest) {
 	u.paths[m.FilePath()] = true
 	if manifest.HasDeletes(m) {
 		u.newestDeletes = max(u.newestDeletes, m.SequenceNum())
-	} else {
-		u.newestData = max(u.newestData, m.SequenceNum())
-		u.dataSpecs[int(m.PartitionSpecID())] = true
 	}
 
 	u.totals.add(summary.Totals)
@@ -57,7 +51,7 @@ func (l *Loader) loadPartial(ctx context.Context, tbl *table.Table, reader manif
 	}
 
 	// A concurrent commit can replace the cold manifests. Replacements that do not fit in memory are skipped too.
-	unread := unreadManifests{paths: map[string]bool{}, newestData: -1, newestDeletes: -1, dataSpecs: map[int]bool{}, smallFiles: map[uint32]bool{}}
+	unread := unreadManifests{paths: map[string]bool{}, newestDeletes: -1, smallFiles: map[uint32]bool{}}
 	entries := 0
 	for _, m := range smallestFirst(all) {
 		if summary, isCold := l.cold.lookup(m); isCold || entries+manifest.CountEntries(m) > l.maxEntries {
@@ -94,21 +88,6 @@ func (s *Snapshot) CountUnread() int { return len(s.unread.paths) }
 
 // MayBeListedElsewhere reports whether an unread manifest may have a second entry of a small data file.
 func (s *Snapshot) MayBeListedElsewhere(e *Entry) bool { return s.unread.smallFiles[pathChecksum(e)] }
-
-// HasAllDataFrom reports whether s has every data file with at least the given sequence number.
-func (s *Snapshot) HasAllDataFrom(sequence int64) bool {
-	return !s.IsBatch() && (!s.IsPartial() || sequence > s.unread.newestData)
-}
-
-// DataSpecs returns the IDs of the partition specs that have data files in s or in an unread manifest.
-func (s *Snapshot) DataSpecs() map[int]bool {
-	specs := make(map[int]bool)
-	maps.Copy(specs, s.unread.dataSpecs)
-	for _, e := range s.Data {
-		specs[e.Spec()] = true
-	}
-	return specs
-}
 
 // UnplannedDeletes returns the deletes of a partial snapshot that may apply to unread files, and are newer than the
 // last full plan.

@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
@@ -37,9 +38,34 @@ func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 	}
 }
 
+// HasEqualityDeletesSince reports whether a retained snapshot may have added an equality delete of s to the branch
+// after the given time.
+func (s *Snapshot) HasEqualityDeletesSince(tbl *table.Table, since time.Time) bool {
+	var newest int64
+	for _, d := range s.Deletes.All {
+		if d.File.ContentType() == iceberg.EntryContentEqDeletes {
+			newest = max(newest, d.Sequence, d.fileSequence)
+		}
+	}
+
+	// A fast-forward adds snapshots to main long after they were written. The log has the time for the last of them.
+	loggedAt := make(map[int64]int64)
+	for entry := range tbl.Metadata().SnapshotLogs() {
+		loggedAt[entry.SnapshotID] = entry.TimestampMs
+	}
+	var publishedAt int64
+	for ancestor := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		publishedAt = cmp.Or(loggedAt[ancestor.SnapshotID], publishedAt)
+		if ancestor.SequenceNumber <= newest {
+			return max(publishedAt, ancestor.TimestampMs) > since.UnixMilli()
+		}
+	}
+	return false
+}
+
 // writeTimes is like commitTimes, but does not count compactions.
 func writeTimes(tbl *table.Table) func(fileSequence int64) int64 {
-	return commitTimes(tbl, func(s table.Snapshot) bool { return s.Summary == nil || s.Summary.Operation != table.OpReplace })
+	return commitTimes(tbl, func(s table.Snapshot) bool { return s.Summary == nil || !history.PreservesRows(s.Summary) })
 }
 
 // commitTimes returns a function that maps a file sequence number to a time in Unix milliseconds. The time

@@ -25,12 +25,11 @@ import (
 
 // Options configures a compaction.
 type Options struct {
-	Plan           planner.Options
-	Sort           SortLimits
-	RewriteDeletes bool
-	Parallel       int // number of groups that the Rewriter rewrites concurrently
-	TempDir        string
-	Cold           *snapshot.Cold // manifests that the plan may skip; may be nil
+	Plan     planner.Options
+	Sort     SortLimits
+	Parallel int // number of groups that the Rewriter rewrites concurrently
+	TempDir  string
+	Cold     *snapshot.Cold // manifests that the plan may skip; may be nil
 
 	ClaimOnlyCommits bool // rewrite files without the claim
 	LockingDisabled  bool // the claim excludes no writer, so a long rewrite delays nobody
@@ -124,7 +123,6 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 		return false, err
 	}
 	c.opts.limitSortedGroups(tbl)
-	c.opts.Plan.ConvertDeletes = c.opts.RewriteDeletes && !c.opts.Distributed // Publishing converts nothing.
 
 	c.startPass(c.opts.Plan)
 	c.batches.Cold = c.opts.Cold
@@ -171,7 +169,7 @@ func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit f
 func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
 	err := c.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
-		rep.DeleteFiles += predictMerges(tbl, plan, c.opts).Files() + len(plan.Unused)
+		rep.DeleteFiles += planner.NewMerges(tbl, plan, plan.Groups).Files() + len(plan.Unused)
 		rep.EstimatedRounds += estimateRounds(plan.Groups, c.rewrites.pacer)
 		addGroups(rep, plan)
 		return c.conversions.preview(ctx, tbl, rep)
@@ -268,7 +266,8 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 
 	// Any committed rewrite has already removed unused delete files and repaired the manifests.
 	needsCleanup := !c.Tally.hasCommittedBatch() && len(c.plan.Unused)+len(c.plan.Malformed) > 0
-	if !needsCleanup && !c.opts.RewriteDeletes && !c.hasMerges {
+	mayHaveMerges := c.hasMerges || c.opts.Plan.EagerDeletes || c.session.Result.DeletesConverted > 0
+	if !needsCleanup && !mayHaveMerges {
 		return nil
 	}
 	rounds := &deleteRounds{compaction: c}
@@ -316,11 +315,11 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 // adopt makes plan that of the current batch, adds it to the result, and reports whether it has work.
 func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) {
 	c.plan = plan
-	merges := predictMerges(tbl, plan, c.opts)
+	merges := planner.NewMerges(tbl, plan, plan.Groups)
 	conversion := c.conversions.planned(tbl)
 	c.hasMerges = merges.Files() > 0
 	c.Tally.setPlan(tbl, plan, slices.Concat(merges.TooLarge, conversion.Skipped), c.opts.sortNotes(plan))
-	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, int(merges.EqualityLeft.Files))
-	c.session.Result.KeysPerQuery = max(c.session.Result.KeysPerQuery, merges.EqualityLeft.Keys)
+	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, int(conversion.Waiting.Files))
+	c.session.Result.KeysPerQuery = max(c.session.Result.KeysPerQuery, conversion.Waiting.Keys)
 	return len(plan.Groups)+merges.Files()+len(plan.Unused)+len(conversion.Deletes)+len(plan.Malformed) > 0
 }

@@ -110,7 +110,7 @@ func TestBatches_MatchOnePlan(t *testing.T) {
 	for seed := range 6 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			whole, batched := newRandomTable(t, seed), newRandomTable(t, seed)
-			o := maintenance.CompactOptions{RewriteDeletes: seed >= 3}
+			o := maintenance.CompactOptions{RewriteDeletes: new(seed >= 3)}
 			whole.compactWhileWriting(steptest.InBatches(0, o))
 			batched.compactWhileWriting(steptest.InBatches(3+seed, o))
 
@@ -317,7 +317,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 	deletes, rows := tabletest.DeleteFilePaths(t, tbl), tabletest.Rows(t, tbl)
 	require.Len(t, deletes, 1)
 
-	o := steptest.InBatches(3, maintenance.CompactOptions{RewriteDeletes: true})
+	o := steptest.InBatches(3, maintenance.CompactOptions{RewriteDeletes: new(true)})
 	_, err = f.Apply(o)
 	require.ErrorIs(t, err, outcome.ErrPartial)
 

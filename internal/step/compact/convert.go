@@ -41,9 +41,6 @@ type conversionRounds struct {
 // planned returns the conversion that will remain after the groups of the current batch are rewritten.
 func (w *conversionRounds) planned(tbl *table.Table) planner.Conversion {
 	c := w.compaction
-	if !c.opts.RewriteDeletes {
-		return planner.Conversion{}
-	}
 	return planner.NewConversion(tbl, c.plan, &w.covered, c.plan.Groups)
 }
 
@@ -82,7 +79,7 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 // run converts the equality deletes of the current batch.
 func (w *conversionRounds) run(ctx context.Context) error {
 	c := w.compaction
-	w.finished = !c.opts.RewriteDeletes || c.plan.Live.EqualityFiles == 0
+	w.finished = !c.opts.Plan.ConvertDeletes || c.plan.Live.EqualityFiles == 0
 	err := c.session.Run(ctx, commit.ClaimCommit, w)
 	w.base = nil
 	w.plan = nil

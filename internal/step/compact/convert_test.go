@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -82,7 +83,7 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 func TestConvert_ReplacesBacklogRule(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(3)
-	o := maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1}
+	o := maintenance.CompactOptions{MinFileSize: 1}
 
 	f.DeleteKeys(1, 4)
 	rep, err := f.Apply(o)
@@ -245,7 +246,7 @@ func TestConvert_KeepsDeletesOfPrunedFiles(t *testing.T) {
 		tabletest.CommitEqualityDelete(t, f.Load(), tabletest.WriteFile(t, f.Load(), `[{"id":8,"s":"b"}]`))
 	}
 
-	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.Where, o.RewriteDeletes = "s = 'a'", true })
+	o = steptest.Tuned(o, func(o *compact.Options) { o.Plan.Where, o.Plan.ConvertDeletes = "s = 'a'", true })
 	rep, err := f.Apply(o)
 	require.NoError(t, err)
 	require.Equal(t, 3, rep.Before.PrunedFiles)
@@ -275,9 +276,50 @@ func TestConvert_Converges(t *testing.T) {
 	f.DeleteKeys(20, 5)
 
 	for _, want := range []struct{ converted, rewritten, commits int }{{2, 0, 1}, {0, 1, 1}, {0, 0, 0}} {
-		rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1})
+		rep, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1})
 		require.NoError(t, err)
 		require.Equal(t, []int{want.converted, want.rewritten}, []int{rep.DeletesConverted, rep.Rewritten.FilesIn})
 		require.Len(t, rep.Rounds, want.commits)
+	}
+}
+
+func TestConvert_CanBeDisabled(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithEqualityDeletes("2")
+
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: new(false), MinFileSize: 1})
+	require.NoError(t, err)
+	require.Equal(t, outcome.NothingToDo, rep.Status)
+	require.Regexp(t, "1 equality delete file .* --rewrite-deletes", rep.Notes)
+}
+
+// A Spark stream that started after the last upsert fails at an overwrite, but a running rewrite overlooks a replace.
+func TestConvert_OnlyOldDeletesAreReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		written, published time.Duration // ago
+		want               table.Operation
+	}{
+		"recent":             {3 * 24 * time.Hour, 3 * 24 * time.Hour, table.OpDelete},
+		"old":                {4 * 24 * time.Hour, 4 * 24 * time.Hour, table.OpReplace},
+		"recently published": {4 * 24 * time.Hour, time.Hour, table.OpDelete},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithEqualityDeletes("2")
+			f.EditMetadata(func(meta map[string]any) {
+				for list, age := range map[string]time.Duration{"snapshots": c.written, "snapshot-log": c.published} {
+					for _, s := range meta[list].([]any) {
+						s.(map[string]any)["timestamp-ms"] = time.Now().Add(-age).UnixMilli()
+					}
+				}
+			})
+			rows := tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100, 1)))
+
+			rep, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1})
+			require.NoError(t, err)
+			require.Equal(t, []int{0, 1}, []int{rep.Rewritten.FilesIn, rep.DeletesConverted})
+			require.Equal(t, c.want, f.Load().CurrentSnapshot().Summary.Operation)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
 	}
 }

@@ -15,11 +15,6 @@ import (
 	"compactor/internal/tablename"
 )
 
-// predictMerges returns the merges of delete files that will follow the groups of plan.
-func predictMerges(tbl *table.Table, plan *planner.Plan, o Options) planner.Merges {
-	return planner.NewMerges(tbl, plan, planner.MergeOptions{Eager: o.RewriteDeletes, Rewritten: plan.Groups})
-}
-
 // deleteRounds is the commit.Work that removes and merges the delete files of the current batch, and
 // repairs its manifests.
 type deleteRounds struct {
@@ -45,11 +40,7 @@ func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
 	}
-	return w.merges(tbl, plan).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
-}
-
-func (w *deleteRounds) merges(tbl *table.Table, plan *planner.Plan) planner.Merges {
-	return planner.NewMerges(tbl, plan, planner.MergeOptions{Eager: w.compaction.opts.RewriteDeletes})
+	return planner.NewMerges(tbl, plan, nil).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
 }
 
 func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
@@ -63,7 +54,7 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 	}
 
 	// The engine reads the new files back.
-	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, w.merges(tbl, plan))
+	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, planner.NewMerges(tbl, plan, nil))
 	if err != nil {
 		return nil, fmt.Errorf("change delete files of %s: %w", c.session.Name(), err)
 	}

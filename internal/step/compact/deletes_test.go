@@ -81,7 +81,7 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status, "RewriteDeletes is not set")
 
-	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.Done, rep.Status)
 	assert.Equal(t, []int{3, 1}, []int{rep.DeletesRemoved, rep.DeletesAdded})
@@ -89,7 +89,7 @@ func TestCompact_MergesPositionDeletes(t *testing.T) {
 	assert.Equal(t, data, tabletest.Files(t, f.Load()))
 	assert.Equal(t, rows, tabletest.Rows(t, f.Load()))
 
-	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 }
@@ -104,7 +104,7 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 		tabletest.Append(t, f.Load(), `[{"id":999,"s":"foreign"}]`)
 	}
 
-	rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	assert.Equal(t, outcome.Conflict, rep.Status)
 	assert.Empty(t, rep.KeptFiles)
@@ -112,7 +112,7 @@ func TestCompact_RemovesMergedDeletesAfterConflict(t *testing.T) {
 	assert.Len(t, f.Files(), len(before)+3, "only the other writer's data file, manifest and manifest list are new")
 	require.Len(t, tabletest.DeleteFilePaths(t, f.Load()), 3)
 
-	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+	rep, err = f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 	require.NoError(t, err)
 	assert.Equal(t, 1, rep.DeletesAdded)
 	assert.Len(t, tabletest.Rows(t, f.Load()), 18)
@@ -176,7 +176,7 @@ func TestTableProperties_DeleteFileCodec(t *testing.T) {
 		f.CreateWithPositionDeletes()
 		f.CommitUpdates(table.NewSetPropertiesUpdate(props))
 
-		_, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: true})
+		_, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
 		require.NoError(t, err)
 
 		deletes := tabletest.DeleteFilePaths(t, f.Load())

@@ -229,7 +229,7 @@ func TestLostDelete_IsReportedUntilAccepted(t *testing.T) {
 // The delete is lost after the step has planned, but before it has the claim.
 func TestLostDelete_OutlivesARunningStep(t *testing.T) {
 	for _, step := range []maintenance.Step{
-		maintenance.CompactOptions{RewriteAll: true}, maintenance.CompactOptions{RewriteDeletes: true}, maintenance.ExpireOptions{},
+		maintenance.CompactOptions{RewriteAll: true}, maintenance.CompactOptions{RewriteDeletes: new(true)}, maintenance.ExpireOptions{},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f, w, _ := newStaleFixture(t)

@@ -5,14 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
@@ -112,22 +110,10 @@ func TestKeyBounds_NewKeysRewriteNothing(t *testing.T) {
 	files, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 	require.Len(t, rows, 501)
 
-	_, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1})
+	_, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1, RewriteDeletes: new(false)})
 	require.NoError(t, err)
 	require.ElementsMatch(t, files, tabletest.Files(t, f.Load()))
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	live, _ := f.PathsByStatus()
 	require.ElementsMatch(t, slices.Concat(files, needed), live)
-}
-
-func TestKeyBounds_NewKeysLeaveAPartitionQuiet(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
-	tabletest.AppendFiles(t, f.CreateTable(f.Ident), 1, 100)
-	upsertRows(f, tabletest.SequentialRows(0, 10))
-	aDayLater := time.UnixMilli(f.Load().CurrentSnapshot().TimestampMs).Add(24 * time.Hour)
-	upsertRows(f, tabletest.SequentialRows(100, 10))
-
-	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{MinFileSize: 1}, func(o *compact.Options) { o.Plan.Now = aDayLater }))
-	require.NoError(t, err)
-	require.EqualValues(t, 10, rep.Rewritten.RowsDeleted)
 }

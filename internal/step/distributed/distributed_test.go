@@ -164,7 +164,7 @@ func TestCompactRemote_CallsWorkersOnlyWhenNeeded(t *testing.T) {
 	tbl = f.Load()
 	rows, before := tabletest.Rows(t, tbl), len(tabletest.DeleteFilePaths(t, tbl))
 
-	rep, err = f.From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 100, RewriteDeletes: true, Remote: noWorkers})
+	rep, err = f.From(tbl).Apply(maintenance.CompactOptions{MinInputFiles: 100, RewriteDeletes: new(true), Remote: noWorkers})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status, rep.Reason)
 	require.Less(t, len(tabletest.DeleteFilePaths(t, f.Load())), before)
@@ -180,7 +180,7 @@ func TestCompactRemote_MergesRemainingDeletes(t *testing.T) {
 	}
 	rows := tabletest.Rows(t, tbl)
 
-	rep, err := f.From(tbl).Apply(maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10, RewriteDeletes: true, Remote: func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
+	rep, err := f.From(tbl).Apply(maintenance.CompactOptions{RewriteAll: true, TargetFileSize: 1 << 10, MaxGroupBytes: 2 << 10, RewriteDeletes: new(true), Remote: func(ctx context.Context, tasks []distributed.Task) (results []distributed.TaskResult, err error) {
 		return results, f.WithContext(ctx).From(tbl).Work(tasks[:1], func(r distributed.TaskResult) error {
 			results = append(results, r)
 			return nil

@@ -31,7 +31,7 @@ func WithDeleteLimit(step maintenance.Step, limit int) maintenance.Step {
 
 // ConvertOptions returns options under which no data file is too small or has too many deletes.
 func ConvertOptions() maintenance.Step {
-	return Tuned(maintenance.CompactOptions{RewriteDeletes: true, MinFileSize: 1}, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 2 })
+	return Tuned(maintenance.CompactOptions{RewriteDeletes: new(true), MinFileSize: 1}, func(o *compact.Options) { o.Plan.DeleteRatioThreshold = 2 })
 }
 
 // WorkOn runs one task and returns its result.
