@@ -80,7 +80,9 @@ func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.
 // planOptions returns the options of the planner that a policy sets.
 func planOptions(t runner.Target) planner.Options {
 	p := t.Policy.Compact
+	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || hasFlag(t, "target_file_size", "min_input_files", "sort_order", "cluster_by")
 	return planner.Options{
+		RequireGain:              !requestsLayout,
 		TargetFileSize:           int64(p.TargetFileSize),
 		MinFileSize:              int64(p.MinFileSize),
 		MaxFileSize:              int64(p.MaxFileSize),

@@ -267,6 +267,8 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 	if small {
 		p.SmallFiles++
 		p.SmallBytes += size
+	}
+	if small && size < planner.MaxPayingSize(t.opts.TargetFileSize) {
 		p.tiers.Add(size)
 	}
 }

@@ -129,7 +129,7 @@ func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 	for {
 		selected := b.selectFiles(data, deletes, scale)
 		if len(selected) == 0 {
-			wellSized := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool { return b.options.HasWrongSize(e.File) })
+			wellSized := slices.DeleteFunc(slices.Clone(data), b.options.HasWrongSize)
 			selected = b.selectFiles(wellSized, deletes, scale)
 		}
 		if len(selected) == 0 {

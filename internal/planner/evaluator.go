@@ -74,8 +74,8 @@ func (v *evaluator) highestDeleteRatio() float64 {
 }
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.
-func (v *evaluator) isCandidate(m mark) bool {
-	return v.options.RewriteAll || m.small || m.large || m.tooManyDeletes || m.longRowGroups
+func (v *evaluator) isCandidate(e *snapshot.Entry, m mark) bool {
+	return v.options.RewriteAll || v.options.HasWrongSize(e) || m.small && m.lacksLayout || m.tooManyDeletes || m.longRowGroups
 }
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {

@@ -145,6 +145,8 @@ func (g *Group) evaluate() string {
 		return fmt.Sprintf("too many deletes in %d of %s", tooManyDeletes, textfmt.Count(files, "file"))
 	case overlaps > 0 && files > 1:
 		return fmt.Sprintf("overlap depth above %d in %d of %d files", g.options.MaxOverlap, overlaps, files)
+	case g.options.RequireGain && !g.pays():
+		return ""
 	case files >= max(2, g.options.MinInputFiles):
 		return fmt.Sprintf("%d files are outside the target size range", files)
 	case files > 1 && g.Bytes > g.options.TargetFileSize:
@@ -158,6 +160,13 @@ func (g *Group) evaluate() string {
 	default:
 		return ""
 	}
+}
+
+// pays reports whether rewriting g makes scans enough cheaper, or establishes the layout that ColdFront asks for.
+func (g Group) pays() bool {
+	cost := ReadCost{Files: int64(len(g.Files)), Bytes: g.Bytes, Rows: g.Rows}
+	cost.DeletedRows = int64(float64(g.Rows) * Ratio(g.Bytes-g.OutputBytes, g.Bytes))
+	return cost.pays(g.options.TargetFileSize) || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).lacksLayout })
 }
 
 // mergesOverlap reports whether the group is rewritten because its files overlap.

@@ -107,7 +107,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		if err != nil {
 			return nil, err
 		}
-		selected := p.files.isCandidate(m)
+		selected := p.files.isCandidate(e, m)
 		keepsSpec := p.Snapshot.UpsertsUse(e.Spec())
 		oldSpec := e.Spec() != p.specID && !keepsSpec
 		hasOrder := len(p.Request.Sorting.Keys) > 0 || IsOutput(e) && p.Request.Observed[e.Scope()] != 0

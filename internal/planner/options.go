@@ -66,6 +66,9 @@ type Options struct {
 	MaxFileSize int64
 	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
 	MinInputFiles int
+	// RequireGain rewrites files for their size only if that lowers their [ReadCost.Scan] by about a tenth. Splitting
+	// a file never does.
+	RequireGain bool `json:",omitempty"`
 	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 limits only
 	// unconverted equality delete files: to one per 4 MiB of the data that they apply to, at least 20 and at most 1000.
 	DeleteFileThreshold int
@@ -192,12 +195,19 @@ func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlap
 
 // isOversized reports whether a file is above the maximum size and can be split. A single row cannot.
 func (o Options) isOversized(df iceberg.DataFile) bool {
-	return df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
+	return !o.RequireGain && df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
 // HasWrongSize reports whether a data file is a candidate because of its size.
-func (o Options) HasWrongSize(df iceberg.DataFile) bool {
-	return df.FileSizeBytes() < o.MinFileSize || o.isOversized(df)
+//
+// A writer's file of medium size must not be rewritten for the gain of the tiny files next to it. The outputs of
+// earlier runs keep growing through the tiers until they are full.
+func (o Options) HasWrongSize(e *snapshot.Entry) bool {
+	limit := o.MinFileSize
+	if o.RequireGain && !IsOutput(e) {
+		limit = min(limit, MaxPayingSize(o.TargetFileSize))
+	}
+	return entrySize(e) < limit || o.isOversized(e.File)
 }
 
 // memoryNeed returns the smallest limit, in bytes, with which g can be rewritten, and whether o allows that.

@@ -10,9 +10,9 @@ const (
 	// keyCost is how many rows a reader scans in the time that it spends on one key of an equality delete. Iceberg
 	// Java loads the key again for each data file, and DuckDB compares it with every row.
 	keyCost = 20
-	// opensPerTarget is how many files a reader opens in the time that it scans one of the target size. It is the
-	// ratio of Iceberg's defaults for that size and for read.split.open-file-cost.
-	opensPerTarget = 128
+	// opensPerTarget is how many files a reader opens in the time that it scans one of the target size. Iceberg's defaults
+	// for that size and for read.split.open-file-cost give 128, but a query reads only about a quarter of the columns.
+	opensPerTarget = 32
 )
 
 // ReadCost estimates from manifests what some files, usually those of a partition, cost a reader that scans them.
@@ -45,6 +45,15 @@ func (c ReadCost) Scan(target int64) (current, fresh float64) {
 	freshFiles := min(c.Files, max(1, int64(live)/max(1, target)))
 	return live*(1+c.deleteOverhead()) + open*float64(c.Files), live + open*float64(freshFiles)
 }
+
+// pays reports whether a rewrite into files of the target size gains enough.
+func (c ReadCost) pays(target int64) bool {
+	current, fresh := c.Scan(target)
+	return current >= (1+minGain)*fresh
+}
+
+// MaxPayingSize returns the size in bytes from which files are too large for a merge to pay, however many there are.
+func MaxPayingSize(target int64) int64 { return target / 4 }
 
 func (c ReadCost) liveRows() int64 { return max(1, c.Rows-c.DeletedRows) }
 

@@ -50,7 +50,7 @@ func newReplay(t *testing.T, sorted bool) *replay {
 		t: t, meta: newTestTable(t, spec, nil).Metadata(), random: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1e9, 0), times: map[int64]time.Time{},
 		// These are the settings of the command line.
 		options: Options{
-			ConvertDeletes: true, MaxOverlap: 6,
+			RequireGain: true, ConvertDeletes: true, MaxOverlap: 6,
 			MaxGroupBytes: 2 * replayTarget, MaxOverlapBytes: 7 * replayTarget, MaxSortBytes: DefaultMaxGroupBytes,
 		},
 	}

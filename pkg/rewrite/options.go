@@ -41,6 +41,7 @@ func (o Options) forPlanner() planner.Options {
 	return planner.Options{
 		TargetFileSize: o.TargetFileSize, MinInputFiles: o.MinInputFiles, RewriteAll: o.RewriteAll, Where: o.Where,
 		SortBy: o.SortBy, ClusterBy: o.ClusterBy, Memory: o.Memory,
+		RequireGain: o.TargetFileSize == 0 && o.MinInputFiles == 0 && o.SortBy == "" && o.ClusterBy == "",
 	}
 }
 

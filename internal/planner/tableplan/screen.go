@@ -22,7 +22,7 @@ func planIdle(ctx context.Context, tbl *table.Table, r planner.Request) (*planne
 
 	unmerged := make(map[string]int) // by partition
 	s, err := snapshot.Screen(ctx, tbl, loadOptions(o, o.FilesPerBatch()), func(e *snapshot.Entry) (bool, error) {
-		if !o.HasWrongSize(e.File) {
+		if !o.HasWrongSize(e) {
 			return false, nil
 		}
 		if !planner.IsOutput(e) {
