@@ -29,6 +29,7 @@ type evaluator struct {
 	schema     *iceberg.Schema
 	properties iceberg.Properties
 	addedAt    func(*snapshot.Entry) time.Time
+	commits    map[int64]*table.Snapshot // the retained snapshots, by ID
 
 	highestRatio float64 // of deleted rows, in the files that were evaluated
 

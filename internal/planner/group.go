@@ -252,7 +252,7 @@ func (g Group) MetricsModes(tbl *table.Table) map[int]string {
 }
 
 // sortFiles puts the files into the order in which they are read.
-func (g Group) sortFiles() {
+func (g Group) sortFiles(byCommit func(a, b *snapshot.Entry) int) {
 	byValue := g.mergesOverlap()
 	slices.SortFunc(g.Files, func(x, y snapshot.File) int {
 		byKey := cmp.Compare(x.Entry.PartitionKey, y.Entry.PartitionKey) // Keep each partition of a previous spec together.
@@ -261,7 +261,7 @@ func (g Group) sortFiles() {
 		} else if g.isObserved { // Late rows would distort the lower bounds.
 			byKey = cmp.Compare(x.Entry.Ranges[0].High, y.Entry.Ranges[0].High)
 		}
-		return cmp.Or(byKey, cmp.Compare(x.SequenceNumber, y.SequenceNumber), cmp.Compare(x.Data.FilePath(), y.Data.FilePath()))
+		return cmp.Or(byKey, byCommit(x.Entry, y.Entry))
 	})
 }
 

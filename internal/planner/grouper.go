@@ -177,7 +177,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	}
 
 	for _, g := range out {
-		g.sortFiles()
+		g.sortFiles(p.files.compareCommits)
 	}
 	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 }), nil
 }

@@ -2,20 +2,67 @@ package planner
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"sort"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
+
+	"github.com/apache/iceberg-go/table"
 )
 
-// Most tables declare no sort order, but their rows have one, such as that of a key or a timestamp. Queries prune on
-// it. A partition's observed order is the column that sortorder.Sample.Observe finds.
+// Most tables declare no sort order, but their rows have one, and queries prune on it. Appended files keep the order of
+// their commits. Updates break that order, so an updated partition follows its observed order: the column that
+// sortorder.Sample.Observe finds.
+
+// compareCommits orders files as they were written.
+func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
+	if a.Sequence != b.Sequence {
+		return cmp.Compare(a.Sequence, b.Sequence)
+	}
+
+	// Format version 1 has no sequence numbers. Expired commits are the oldest.
+	if a.SnapshotID != b.SnapshotID {
+		expired := new(table.Snapshot)
+		x, y := cmp.Or(v.commits[a.SnapshotID], expired), cmp.Or(v.commits[b.SnapshotID], expired)
+		return cmp.Or(cmp.Compare(x.TimestampMs, y.TimestampMs), cmp.Compare(a.SnapshotID, b.SnapshotID))
+	}
+
+	// Writers number the files of a commit, not always with leading zeros.
+	xDir, x := path.Split(a.Path())
+	yDir, y := path.Split(b.Path())
+	if xDir != yDir {
+		return cmp.Compare(xDir, yDir)
+	}
+	return cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y))
+}
+
+// isUpdated reports whether rows of a data file are deleted, or a writer has added it in place of other files.
+func (v *evaluator) isUpdated(e *snapshot.Entry) bool {
+	s := v.commits[e.SnapshotID]
+	return v.snapshot.HasDeletes(e) || s != nil && history.MayDeleteRows(s) && history.MayRemoveFiles(s)
+}
+
+// OrderNotes names the orders that the plan has observed, and gives advice where it has found none.
+func (p *Plan) OrderNotes() (notes []string) {
+	for _, g := range p.Groups {
+		id, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
+		if column, found := p.files.schema.FindColumnName(id); found && g.isObserved {
+			notes = append(notes, "updated files keep the order that they had, by "+column)
+		} else if wasObserved {
+			notes = append(notes, "updated files show no order to keep; if queries filter on a column, make it the table's sort order")
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
+}
 
 // minOrderedBytes is the size below which the order within a file is of no use to readers.
 const minOrderedBytes = 1 << 20
 
-// Unobserved returns the data files of each partition whose order could affect the plan, but is not in
+// Unobserved returns the data files of each updated partition whose order could affect the plan, but is not in
 // Request.Observed. The caller should add those orders and plan again.
 //
 // That takes column bounds, which are slow to read. It is not necessary for the merge of a tier: its output has the same
@@ -38,7 +85,8 @@ func (p *Plan) Unobserved() (partitions [][]*snapshot.Entry) {
 			all.Add(e.File)
 		}
 		_, isObserved := p.Request.Observed[scope]
-		if bytes := rewritten[scope]; !isObserved && bytes > 0 && bytes >= min(o.MinFileSize, max(minOrderedBytes, all.Bytes/2)) {
+		isLarge := rewritten[scope] >= max(1, min(o.MinFileSize, max(minOrderedBytes, all.Bytes/2)))
+		if !isObserved && isLarge && slices.ContainsFunc(data, p.files.isUpdated) {
 			partitions = append(partitions, oldestFirst(data))
 		}
 	}
@@ -47,22 +95,19 @@ func (p *Plan) Unobserved() (partitions [][]*snapshot.Entry) {
 
 // keyRanges indexes the ranges of a partition's data files in its observed order.
 type keyRanges struct {
-	files       []*snapshot.Entry // by lower bound
-	lowestHigh  []string          // among files[i:]
-	oldestAbove []int64           // the lowest sequence number among files[i:]
+	files      []*snapshot.Entry // by lower bound
+	lowestHigh []string          // among files[i:]
 }
 
 func newKeyRanges(data []*snapshot.Entry) keyRanges {
 	files := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool { return len(e.Ranges) == 0 || !e.Ranges[0].Known })
 	slices.SortFunc(files, func(a, b *snapshot.Entry) int { return cmp.Compare(a.Ranges[0].Low, b.Ranges[0].Low) })
 
-	k := keyRanges{files: files, lowestHigh: make([]string, len(files)), oldestAbove: make([]int64, len(files))}
+	k := keyRanges{files: files, lowestHigh: make([]string, len(files))}
 	for i, e := range slices.Backward(files) {
 		k.lowestHigh[i] = e.Ranges[0].High
-		k.oldestAbove[i] = e.Sequence
 		if i+1 < len(files) {
 			k.lowestHigh[i] = min(k.lowestHigh[i], k.lowestHigh[i+1])
-			k.oldestAbove[i] = min(k.oldestAbove[i], k.oldestAbove[i+1])
 		}
 	}
 	return k
@@ -72,13 +117,6 @@ func newKeyRanges(data []*snapshot.Entry) keyRanges {
 func (k keyRanges) firstAbove(key string) (int, bool) {
 	i := sort.Search(len(k.files), func(i int) bool { return k.files[i].Ranges[0].Low > key })
 	return i, i < len(k.files)
-}
-
-// isUpdate reports whether a writer added f below an older file, as a copy-on-write update does. An append ends
-// above all of them, even if it has late rows.
-func (k keyRanges) isUpdate(f snapshot.File) bool {
-	i, found := k.firstAbove(f.Entry.Ranges[0].High)
-	return found && k.oldestAbove[i] < f.SequenceNumber && !IsOutput(f.Entry)
 }
 
 // isScattered reports whether the range of f covers another file and extends into a third, so that no sequence of
@@ -101,14 +139,9 @@ func (k keyRanges) isScattered(f snapshot.File) bool {
 // of writers are not rewritten for that, because the order is not one that the table's owner asked for.
 func (r *grouper) followObservedOrder(g *Group, data []*snapshot.Entry, outputs []snapshot.File) (separate *Group) {
 	g.isObserved = true
-	ranges := newKeyRanges(data)
-	isUpdated := slices.ContainsFunc(data, r.plan.Snapshot.HasDeletes) || slices.ContainsFunc(g.Files, ranges.isUpdate)
 	candidates := len(g.Files)
-	if isUpdated {
-		separate = r.overlaps.addTo(g, outputs)
-	}
-
-	if !isUpdated || len(g.Files) == candidates && !slices.ContainsFunc(g.Files, ranges.isScattered) {
+	separate = r.overlaps.addTo(g, outputs)
+	if len(g.Files) == candidates && !slices.ContainsFunc(g.Files, newKeyRanges(data).isScattered) {
 		g.Sorting = sortorder.Sorting{}
 	}
 	return separate

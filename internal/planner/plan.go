@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
@@ -59,8 +60,7 @@ type Plan struct {
 // New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. Unless r has a
 // SkipReason, s must have the ranges for r.Sorting and r.Observed, and the selection for r.Where.
 //
-// The plan is deterministic. Files of a partition are in its observed order, or else ordered by data sequence
-// number and path.
+// The plan is deterministic. Files of a partition are in its observed order, or else in the order of their commits.
 // By default, groups are ordered by descending small file count, descending size, then partition.
 // A file is never split across groups. A group never mixes partition specs, partitions of the
 // current spec, or files with and without row IDs.
@@ -105,7 +105,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p.Malformed = s.Malformed
 	p.files = &evaluator{
 		snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties(),
-		addedAt: snapshot.AddedAt(tbl),
+		addedAt: snapshot.AddedAt(tbl), commits: history.ByID(tbl.Metadata().Snapshots()),
 	}
 	return p
 }

@@ -135,7 +135,7 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 			shared = tuple{key, df.Partition()}
 			tuples[key] = shared
 		}
-		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: dataSequence, PartitionKey: shared.key, manifest: m}
+		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: dataSequence, PartitionKey: shared.key, SnapshotID: me.SnapshotID(), manifest: m}
 		if sequence := me.FileSequenceNum(); sequence != nil {
 			e.fileSequence = *sequence
 		}

@@ -18,6 +18,7 @@ type Entry struct {
 	File         iceberg.DataFile
 	Sequence     int64  // data sequence number
 	PartitionKey string // see partition.Key
+	SnapshotID   int64  // that added the file
 	// Borrowed reports whether a batch or a partial snapshot sees the file, but is not responsible for it.
 	Borrowed bool
 

@@ -146,6 +146,7 @@ func (s *spillFile) headers(blocks ...*block) iter.Seq2[*header, error] {
 var bodySchema = avro.MustParse(`{"type": "record", "name": "body", "fields": [
 	{"name": "file", "type": ` + manifest.SlimRecordSchema + `},
 	{"name": "file_sequence", "type": "long"},
+	{"name": "snapshot_id", "type": "long"},
 	{"name": "bounded", "type": "boolean"},
 	{"name": "low_path", "type": "bytes"},
 	{"name": "high_path", "type": "bytes"},
@@ -168,6 +169,7 @@ var bodySchema = avro.MustParse(`{"type": "record", "name": "body", "fields": [
 type body struct {
 	File          manifest.SlimRecord `avro:"file"`
 	FileSequence  int64               `avro:"file_sequence"`
+	SnapshotID    int64               `avro:"snapshot_id"`
 	Bounded       bool                `avro:"bounded"`
 	LowPath       []byte              `avro:"low_path"`
 	HighPath      []byte              `avro:"high_path"`

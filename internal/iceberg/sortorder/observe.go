@@ -7,20 +7,19 @@ import (
 	"compactor/internal/parquet/rowsort"
 )
 
-// Sample describes some data files of one partition, for Observe.
+// Sample describes some data files of one updated partition, for Observe.
 type Sample struct {
 	Files []SampledFile
 	// IsKey tells for each column whether it is an identifier field or a key of equality deletes.
 	IsKey []bool
-	// HasDeletes reports whether rows of the partition have been updated or deleted.
-	HasDeletes bool
 }
 
 // SampledFile is a data file of a Sample.
 type SampledFile struct {
-	Rows     float64         // that the file stands for
-	Sequence int64           // data sequence number
-	Ranges   []rowsort.Range // of each column
+	Rows      float64 // that the file stands for
+	HasOneRow bool
+	Sequence  int64           // data sequence number
+	Ranges    []rowsort.Range // of each column
 }
 
 // Thresholds of Observe. Each is a fraction of the pairs of files, weighted by their rows.
@@ -41,9 +40,8 @@ const (
 	unordered = iota
 	weaklyOrderedKey
 	ordered
-	orderedKey
 	growing    // such as a timestamp; any other order would mix old and new rows
-	updatedKey // writers look rows up by it, and their updates are what breaks the order
+	orderedKey // writers look rows up by it, and their updates are what breaks the order
 )
 
 // Observe returns the index of the column on which the files are already nearly disjoint. It reports false if there is
@@ -84,12 +82,10 @@ func (s Sample) judge(c int) (preference int, overlap float64) {
 		return unordered, overlap
 	case overlap > maxOverlapping:
 		return weaklyOrderedKey, overlap
-	case s.IsKey[c] && s.HasDeletes:
-		return updatedKey, overlap
-	case rising > minInArrivalOrder*(rising+falling):
-		return growing, overlap
 	case s.IsKey[c]:
 		return orderedKey, overlap
+	case rising > minInArrivalOrder*(rising+falling):
+		return growing, overlap
 	default:
 		return ordered, overlap
 	}
@@ -132,9 +128,9 @@ func (s Sample) pairs() iter.Seq2[SampledFile, SampledFile] {
 	}
 }
 
-// isBelow reports whether f ends in column c before other begins, or where it does. Two single values are no evidence
+// isBelow reports whether f ends in column c before other begins, or where it does. Two single rows are no evidence
 // of an order, because they are disjoint even if they are random.
 func (f SampledFile) isBelow(other SampledFile, c int) bool {
 	a, b := f.Ranges[c], other.Ranges[c]
-	return a.Known && b.Known && (!a.Tight || !b.Tight) && a.High <= b.Low
+	return a.Known && b.Known && (!f.HasOneRow || !other.HasOneRow) && a.High <= b.Low && a.Low < b.High
 }

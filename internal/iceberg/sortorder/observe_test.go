@@ -26,27 +26,28 @@ func TestObserve_FindsOnlyAnExistingOrder(t *testing.T) {
 
 	// The first column is the key. Each file is a commit, unless isLoad is set.
 	for name, test := range map[string]struct {
-		key, other         func(file int) rowsort.Range
-		isLoad, hasDeletes bool
-		want               int
+		key, other     func(file int) rowsort.Range
+		isLoad, oneRow bool
+		want           int
 	}{
 		"no order":                      {key: random, other: random, want: none},
 		"no bounds":                     {key: func(int) rowsort.Range { return rowsort.Range{} }, other: random, want: none},
-		"a random key and a timestamp":  {key: random, other: slot, hasDeletes: true, want: 1},
+		"a random key and a timestamp":  {key: random, other: slot, want: 1},
 		"sorted by another column":      {key: random, other: shuffled, isLoad: true, want: 1},
 		"copy-on-write":                 {key: shuffled, other: random, want: 0},
-		"upserts with a timestamp":      {key: updated, other: slot, hasDeletes: true, want: 0},
+		"upserts with a timestamp":      {key: updated, other: slot, want: 0},
 		"writers with their own ranges": {key: shuffled, other: func(i int) rowsort.Range { return slot(i / 4) }, want: none},
-		"one random value per file":     {key: func(i int) rowsort.Range { return span(i*7%files, i*7%files) }, other: random, want: none},
+		"one random value per file":     {key: func(i int) rowsort.Range { return span(i*7%files, i*7%files) }, other: random, oneRow: true, want: none},
+		"one date per file":             {key: random, other: func(i int) rowsort.Range { return span(i/2, i/2) }, want: 1},
 		"Z-order": {
 			key: func(i int) rowsort.Range { return slot(i % 4) }, other: func(i int) rowsort.Range { return slot(i / 4) },
-			isLoad: true, hasDeletes: true, want: none,
+			isLoad: true, want: none,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sample := Sample{IsKey: []bool{true, false}, HasDeletes: test.hasDeletes}
+			sample := Sample{IsKey: []bool{true, false}}
 			for i := range files {
-				f := SampledFile{Rows: 100, Ranges: []rowsort.Range{test.key(i), test.other(i)}}
+				f := SampledFile{Rows: 100, HasOneRow: test.oneRow, Ranges: []rowsort.Range{test.key(i), test.other(i)}}
 				if !test.isLoad {
 					f.Sequence = int64(i)
 				}

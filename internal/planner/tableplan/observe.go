@@ -62,7 +62,7 @@ func observe(ctx context.Context, tbl *table.Table, s *snapshot.Snapshot, partit
 	ranges := make(map[*snapshot.Entry][]rowsort.Range)
 	samples := make([]sortorder.Sample, len(partitions))
 	for i, data := range partitions {
-		samples[i] = sortorder.Sample{IsKey: isKey, HasDeletes: slices.ContainsFunc(data, s.HasDeletes)}
+		samples[i] = sortorder.Sample{IsKey: isKey}
 		var total, rows float64
 		for _, e := range data {
 			total += float64(e.File.Count())
@@ -75,7 +75,7 @@ func observe(ctx context.Context, tbl *table.Table, s *snapshot.Snapshot, partit
 			}
 			entries = append(entries, e)
 			ranges[e] = make([]rowsort.Range, len(columns))
-			samples[i].Files = append(samples[i].Files, sortorder.SampledFile{Rows: rows, Sequence: e.Sequence, Ranges: ranges[e]})
+			samples[i].Files = append(samples[i].Files, sortorder.SampledFile{Rows: rows, HasOneRow: e.File.Count() == 1, Sequence: e.Sequence, Ranges: ranges[e]})
 			if rows = 0; len(samples[i].Files) == sampledFiles {
 				break
 			}

@@ -49,10 +49,8 @@ func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
 		tasks    bool
 		sortedBy string
 	}{
-		"shuffled appends are spliced":  {},
-		"shuffled appends, by a worker": {tasks: true},
-		"updates are sorted":            {updates: 2, sortedBy: "id"},
-		"updates, by a worker":          {updates: 2, tasks: true},
+		"updates are sorted":   {updates: 2, sortedBy: "id"},
+		"updates, by a worker": {updates: 2, tasks: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -116,4 +114,42 @@ func TestKeyBounds_NewKeysRewriteNothing(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	live, _ := f.PathsByStatus()
 	require.ElementsMatch(t, slices.Concat(files, needed), live)
+}
+
+// Each daily load has four files in the order of id, so id separates most pairs of files.
+func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
+	for name, c := range map[string]struct {
+		version   string
+		hasDelete bool
+	}{"version 1": {"1", false}, "version 2": {"2", false}, "after a delete": {"2", true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			tbl := f.CreateTable(f.Ident, steptest.WithProps("format-version", c.version))
+			for day := range 12 {
+				var files []iceberg.DataFile
+				for part := range 4 {
+					rows := make([]string, 1000)
+					for i := range rows {
+						rows[i] = fmt.Sprintf(`{"id":%d,"s":"day %02d"}`, 12*(1000*part+i)+day, day)
+					}
+					files = append(files, tabletest.WriteFile(t, tbl, "["+strings.Join(rows, ",")+"]"))
+				}
+				tx := f.Load().NewTransaction()
+				require.NoError(t, tx.AddDataFiles(t.Context(), files, nil))
+				_, err := tx.Commit(t.Context())
+				require.NoError(t, err)
+			}
+			if c.hasDelete {
+				f.DeleteByPosition(15)
+			}
+
+			_, err := f.Apply(maintenance.CompactOptions{TargetFileSize: 4 * tabletest.LargestFileSize(t, f.Load())})
+			require.NoError(t, err)
+			require.Greater(t, len(tabletest.Files(t, f.Load())), 4)
+			tasks, err := f.Load().Scan(table.WithRowFilter(iceberg.EqualTo(iceberg.Reference("s"), "day 05"))).PlanFiles(t.Context())
+			require.NoError(t, err)
+			require.LessOrEqual(t, len(tasks), 2)
+		})
+	}
 }

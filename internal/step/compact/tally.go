@@ -94,7 +94,7 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	rep.Skipped = slices.Concat(t.earlierSkipped, plan.Skipped, skipped)
 	rep.Postponed = t.earlierPostponed
 	rep.Postponed.Add(plan.Postponed)
-	rep.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(rep.Notes, plan.Notes))))
+	rep.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(rep.Notes, plan.Notes, plan.OrderNotes()))))
 	if t.earlierGroups == 0 || len(rep.SortNotes) == 0 {
 		rep.SortNotes = sortNotes
 	}
