@@ -14,8 +14,9 @@ import (
 const (
 	// tierRatio is how many times larger than the rest of a merge its largest input may be.
 	tierRatio = 2
-	// quietPeriod is how long after its last change a partition is merged regardless of tiers.
-	quietPeriod = 24 * time.Hour
+	// quietPeriod is how long after its last change a partition is merged regardless of tiers. It is far from the
+	// period of any common job, or the files of one job would be rewritten just while the next job reads them.
+	quietPeriod = 31 * time.Hour
 	// trickleDivisor defines a trickle: files with less than this fraction of the rows of the largest.
 	trickleDivisor = 100
 	// neglectedFiles is the number of small files from which a partition's first compaction ignores tiers.

@@ -15,7 +15,7 @@ import (
 // AddedAt returns a function that estimates when a file was added to tbl, by a writer or by a compaction. Format
 // version 1 is treated as in [Snapshot.LastWrites].
 //
-// Expired commits are assumed to have arrived at the rate of the retained ones, for up to a day or ten times
+// Expired commits are assumed to have arrived at the rate of the retained ones, for up to two days or ten times
 // as long as those span. Otherwise no file could be older than the table's retention.
 func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 	times := commitTimes(tbl, func(table.Snapshot) bool { return true })
@@ -32,7 +32,7 @@ func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 		const day = 24 * 60 * 60 * 1000
 		at := times(e.fileSequence)
 		if expired := oldest.SequenceNumber - e.fileSequence; expired > 0 {
-			at = min(at, oldest.TimestampMs-int64(min(max(day, 10*span), interval*float64(expired))))
+			at = min(at, oldest.TimestampMs-int64(min(max(2*day, 10*span), interval*float64(expired))))
 		}
 		return time.UnixMilli(at)
 	}

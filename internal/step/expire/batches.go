@@ -13,8 +13,8 @@ import (
 const (
 	// retainedPerExpired is the most retained snapshots that a batch reads for each that expires.
 	retainedPerExpired = 5
-	// maxDelay is how long a snapshot may wait for a batch.
-	maxDelay = 24 * time.Hour
+	// maxDelay is how long a snapshot may wait for a batch. It is far from the period of any common job.
+	maxDelay = 19 * time.Hour
 )
 
 // IsDue reports whether a scheduled run at the time now would expire a snapshot or a ref, or fail to plan that.
