@@ -50,6 +50,13 @@ func commitConfig(t runner.Target) commit.Config {
 	})
 }
 
+// rewriteConfig is commitConfig for a step whose snapshots are optional.
+func rewriteConfig(t runner.Target) commit.Config {
+	cfg := commitConfig(t)
+	cfg.AwaitsPublishing = t.IsScheduled()
+	return cfg
+}
+
 // explained completes the result and the error of a step with their reason.
 func explained(t runner.Target, rep result.Step, err error) (result.Step, error) {
 	err = report.Explain(&rep, tablename.Of(t.Table), err)

@@ -164,7 +164,7 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 	}).WithFaults(runner.Hooked(r, engine.Faults{}))
 
 	return distributed.Options{
-		Commit:   commitConfig(t),
+		Commit:   rewriteConfig(t),
 		Rewriter: runner.Hooked[compact.Rewriter](r, rewriter),
 		Compact:  runner.Hooked(r, o),
 		Rewrite:  distributed.RewriteSettings{Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},

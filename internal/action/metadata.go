@@ -26,7 +26,7 @@ func Manifests() runner.Step {
 			p := t.Policy.Manifests
 			o := manifests.Options{TargetSize: int64(p.TargetSize), Where: p.Where, Memory: t.Memory, DryRun: t.DryRun, Cold: t.ColdManifests()}
 			o.SmallFileBytes = planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), int64(t.Policy.Compact.TargetFileSize))
-			rep, err := manifests.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
+			rep, err := manifests.Run(ctx, rewriteConfig(t), t.Table, runner.Hooked(t.Runner, o))
 			return explained(t, rep, err)
 		},
 	}

@@ -51,6 +51,8 @@ type Config struct {
 	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
 	// validation, as ColdFront's do. See Rewrite.
 	StaleWriters bool
+	// AwaitsPublishing skips the step while a commit to main would keep a branch from being published.
+	AwaitsPublishing bool
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
 	MaxRounds int           // of Session.Run; 0 means no limit

@@ -197,6 +197,10 @@ func (t *transaction) stage(ctx context.Context) error {
 		return nil
 	}
 
+	if err := t.session.checkPublished(t.base); err != nil {
+		return err
+	}
+
 	// The files of an earlier request are deleted only after the commit, because this one may reuse them.
 	created := t.round.Files.Created()
 	if t.request != nil {

@@ -3,9 +3,12 @@ package commit
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/tablename"
 )
@@ -23,9 +26,12 @@ func (s *Session) CheckCommittable(ctx context.Context, tbl *table.Table) error 
 }
 
 // CheckWritable returns ErrSkipped if the catalog cannot commit to tbl, if new files would be written
-// with the wrong field IDs, or if the table is not this catalog entry's to change.
+// with the wrong field IDs, if the table is not this catalog entry's to change, or under Config.AwaitsPublishing.
 func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
 	if err := s.CheckCommittable(ctx, tbl); err != nil {
+		return err
+	}
+	if err := s.checkPublished(tbl); err != nil {
 		return err
 	}
 	if !s.cfg.Catalog.IsMetastore() {
@@ -34,4 +40,30 @@ func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
 		}
 	}
 	return s.Ownership.CheckCommit(ctx, tbl)
+}
+
+// checkPublished returns ErrSkipped if main may be about to be fast-forwarded, which any commit to it would prevent. The
+// wait counts from a branch's first write, so neither an abandoned nor a permanent branch stops maintenance.
+func (s *Session) checkPublished(tbl *table.Table) error {
+	meta, head := tbl.Metadata(), tbl.CurrentSnapshot()
+	if !s.cfg.AwaitsPublishing || s.isFollowing || head == nil || branchview.Name(tbl) != table.MainBranch {
+		return nil
+	}
+
+	for name, ref := range meta.Refs() {
+		if ref.SnapshotRefType != table.BranchRef {
+			continue
+		}
+		var deadline time.Time
+		for snap := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
+			if snap.SnapshotID == head.SnapshotID && time.Now().Before(deadline) {
+				return outcome.WithLimitation(outcome.LimitationUnpublishedBranch, fmt.Errorf("branch %q is ahead of main, and could not be "+
+					"fast-forwarded after a commit; waiting until it is published or dropped, or until %s: %w", name, deadline.UTC().Format(time.RFC3339), outcome.ErrSkipped))
+			}
+			if history.StepOf(snap) == "" {
+				deadline = time.UnixMilli(snap.TimestampMs).Add(history.MaxJobDuration)
+			}
+		}
+	}
+	return nil
 }

@@ -21,6 +21,7 @@ const (
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
 
+	LimitationUnpublishedBranch   Limitation = "unpublished-branch"   // main may soon be fast-forwarded to a branch
 	LimitationUnregisteredCommit  Limitation = "unregistered-commit"  // storage has one commit that the catalog lacks
 	LimitationSharedLocation      Limitation = "shared-location"      // another table stores its own files in the location
 	LimitationUnconfirmedLocation Limitation = "unconfirmed-location" // the metadata file is not in the location's metadata directory
@@ -31,7 +32,8 @@ func Limitations() []Limitation {
 	return []Limitation{
 		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
-		LimitationExternal, LimitationStagingBranch, LimitationUnregisteredCommit, LimitationSharedLocation, LimitationUnconfirmedLocation,
+		LimitationExternal, LimitationStagingBranch, LimitationUnpublishedBranch,
+		LimitationUnregisteredCommit, LimitationSharedLocation, LimitationUnconfirmedLocation,
 	}
 }
 
