@@ -94,7 +94,7 @@ func TestHint_TimedWorkIsNotPostponed(t *testing.T) {
 	h.wait(2 * time.Hour)
 	require.Equal(t, outcome.Done, h.run()[result.StepExpire].Status)
 
-	h.wait(21 * time.Hour)
+	h.wait(28 * time.Hour)
 	require.Equal(t, outcome.NothingToDo, h.run()[result.StepCompact].Status)
 	h.wait(2 * time.Hour)
 	require.Equal(t, 2, h.run()[result.StepCompact].Rewritten.FilesIn, "the partition has become quiet")

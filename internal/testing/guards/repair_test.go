@@ -194,7 +194,15 @@ var repairGuards = []guard{
 		pkg:         "internal/step/compact",
 	},
 	{
-		name:        "a conversion is not committed as a replace",
+		name:        "main is not compacted while a branch awaits publishing",
+		file:        "internal/commit/transaction.go",
+		snippet:     "t.session.checkPublished(t.base); err != nil",
+		replacement: "t.session.checkPublished(t.base); false",
+		test:        "TestUnpublishedBranch_StopsARunningRewrite",
+		pkg:         "internal/runner",
+	},
+	{
+		name:        "a conversion of recent deletes is not committed as a replace",
 		file:        "internal/engine/convert_rebase.go",
 		snippet:     "Operation: deleteOperation(tbl)}",
 		replacement: "Operation: table.OpReplace}",
