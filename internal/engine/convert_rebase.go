@@ -59,7 +59,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	return changes, nil
 }
 
-// deleteOperation returns the operation of a snapshot with new position deletes. It must not be replace: a rewrite
+// deleteOperation returns the operation of a snapshot that converts recent deletes. It must not be replace: a rewrite
 // by Iceberg Java relies on newer equality deletes to stay, and looks for new position deletes only in
 // overwrite and delete snapshots. It would commit, and restore the deleted rows. For the same reason,
 // the new files must have the sequence number of their commit.

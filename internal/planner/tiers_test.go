@@ -28,6 +28,7 @@ func TestSplitByTier(t *testing.T) {
 // newReplayWithLargeFile returns a table with a recent file of 200 MiB, and 2.5 MiB in the given number of files.
 func newReplayWithLargeFile(t *testing.T, files int) *replay {
 	r := newReplay(t, false)
+	r.options.RequireGain = false // Only the tiers keep the large file out.
 	r.commit(0)
 	r.ingest(0, 1, 200.0/512)
 	r.ingest(0, files, 2.5/512)

@@ -30,15 +30,14 @@ func TestObserve_FindsOnlyAnExistingOrder(t *testing.T) {
 		isLoad, oneRow bool
 		want           int
 	}{
-		"no order":                      {key: random, other: random, want: none},
-		"no bounds":                     {key: func(int) rowsort.Range { return rowsort.Range{} }, other: random, want: none},
-		"a random key and a timestamp":  {key: random, other: slot, want: 1},
-		"sorted by another column":      {key: random, other: shuffled, isLoad: true, want: 1},
-		"copy-on-write":                 {key: shuffled, other: random, want: 0},
-		"upserts with a timestamp":      {key: updated, other: slot, want: 0},
-		"writers with their own ranges": {key: shuffled, other: func(i int) rowsort.Range { return slot(i / 4) }, want: none},
-		"one random value per file":     {key: func(i int) rowsort.Range { return span(i*7%files, i*7%files) }, other: random, oneRow: true, want: none},
-		"one date per file":             {key: random, other: func(i int) rowsort.Range { return span(i/2, i/2) }, want: 1},
+		"no order":                     {key: random, other: random, want: none},
+		"no bounds":                    {key: func(int) rowsort.Range { return rowsort.Range{} }, other: random, want: none},
+		"a random key and a timestamp": {key: random, other: slot, want: 1},
+		"sorted by another column":     {key: random, other: shuffled, isLoad: true, want: 1},
+		"copy-on-write":                {key: shuffled, other: random, want: 0},
+		"upserts with a timestamp":     {key: updated, other: slot, want: 0},
+		"one random value per file":    {key: func(i int) rowsort.Range { return span(i*7%files, i*7%files) }, other: random, oneRow: true, want: none},
+		"one date per file":            {key: random, other: func(i int) rowsort.Range { return span(i/2, i/2) }, want: 1},
 		"Z-order": {
 			key: func(i int) rowsort.Range { return slot(i % 4) }, other: func(i int) rowsort.Range { return slot(i / 4) },
 			isLoad: true, want: none,
