@@ -9,7 +9,8 @@ import (
 type Options struct {
 	// TargetFileSize is the desired output size in bytes. The default is the table's
 	// write.target-file-size-bytes, or 512 MiB. Files below 75% or above 180% of it are candidates, and so are
-	// files with many deletes.
+	// files with many deletes. Without this option, MinInputFiles or an order, files are resized only if scans gain
+	// about a tenth.
 	TargetFileSize int64
 	// MinInputFiles is the number of candidates in a partition that justifies a rewrite of any size. The
 	// default is 5.
