@@ -73,7 +73,7 @@ func describeEngine(s *table.Snapshot) string {
 // isRewrite reports whether a snapshot has the operation replace, and its parent is retained.
 func (t *tableInfo) isRewrite(id int64) bool {
 	s := t.snapshots[id]
-	return s != nil && s.Summary != nil && s.Summary.Operation == table.OpReplace && s.ParentSnapshotID != nil && t.snapshots[*s.ParentSnapshotID] != nil
+	return s != nil && s.Summary != nil && history.PreservesRows(s.Summary) && s.ParentSnapshotID != nil && t.snapshots[*s.ParentSnapshotID] != nil
 }
 
 func summaryValue(s *table.Snapshot, key string) string {

@@ -100,7 +100,7 @@ func (b *putBack) add(c *compaction) {
 	}
 }
 
-// compaction is the part of a replace snapshot that concerns the partitions of missing files.
+// compaction is the part of a rewrite or a conversion that concerns the partitions of missing files.
 type compaction struct {
 	planner    *planner
 	tbl        *table.Table

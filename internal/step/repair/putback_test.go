@@ -100,7 +100,7 @@ func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 	}
 }
 
-func TestRepair_PutsMergedDeletesBack(t *testing.T) {
+func TestRepair_PutsConvertedDeletesBack(t *testing.T) {
 	for note, later := range map[string]func(*steptest.Fixture){
 		"": func(f *steptest.Fixture) {
 			tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(0, 10))
