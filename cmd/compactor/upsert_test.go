@@ -19,9 +19,9 @@ func TestEqualityDeletes_ReportedAndCompactedByDefault(t *testing.T) {
 	tbl := tabletest.AppendFiles(t, f.create(), 1, 1000)
 	target := fmt.Sprint(tabletest.LargestFileSize(t, tbl))
 
-	compact := func(status string, filesLeft, recordsLeft int) {
+	compact := func(status string, filesLeft, recordsLeft int, flags ...string) {
 		t.Helper()
-		require.Equal(t, status, f.compact("--target-file-size", target).step(t).Status)
+		require.Equal(t, status, f.compact(append(flags, "--target-file-size", target)...).step(t).Status)
 		metrics, err := os.ReadFile(textfile)
 		require.NoError(t, err)
 		require.Contains(t, string(metrics), fmt.Sprintf("\ncompactor_equality_delete_files_left %d\n", filesLeft))
@@ -29,13 +29,14 @@ func TestEqualityDeletes_ReportedAndCompactedByDefault(t *testing.T) {
 	}
 
 	tbl = tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, tabletest.SequentialRows(0, 5)))
-	compact("nothing-to-do", 1, 5)
+	compact("nothing-to-do", 1, 5, "--rewrite-deletes=false")
 
 	tbl = tabletest.CommitEqualityDelete(t, tbl, tabletest.WriteFile(t, tbl, tabletest.SequentialRows(5, 895)))
 	want := tabletest.Rows(t, tbl)
 	require.Regexp(t, `"equality_records":\s*900,\s*"estimated_deleted_row_ratio":\s*0\.9\b`, f.runOnTable("inspect").stdout)
 	require.Contains(t, f.compactor("inspect", "--config", f.config, "-o", "text", f.name()).stdout, "~90.0")
 
+	compact("done", 0, 0) // The conversion shows how many rows are deleted.
 	compact("done", 0, 0)
 	compact("nothing-to-do", 0, 0)
 	require.Equal(t, want, tabletest.Rows(t, f.load()))

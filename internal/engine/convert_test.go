@@ -23,7 +23,7 @@ func TestConvertDeletes_PrunesByKeyBounds(t *testing.T) {
 	e.DeleteByColumn(1, `{"id":300}`)
 	e.DeleteByColumn(2, `{"s":"z"}`, `{"s":null}`)
 
-	files := planner.NextConversion(e.Load(), e.plan(planner.Options{}), new(snapshot.Coverage))
+	files := planner.NextConversion(e.Load(), e.plan(planner.Options{ConvertDeletes: true}), new(snapshot.Coverage))
 	matching, err := snapshot.MayMatchEqualityDeletes(t.Context(), e.Load(), files)
 	require.NoError(t, err)
 	require.Equal(t, files[1:], matching)
@@ -41,7 +41,7 @@ func TestConvertDeletes_DetectsWrongRow(t *testing.T) {
 	e.AppendSeries(0, 10)
 	e.DeleteByColumn(1, `{"id":3}`, `{"id":77}`)
 	ctx, tbl := t.Context(), e.Load()
-	files := planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage))
+	files := planner.NextConversion(tbl, e.plan(planner.Options{ConvertDeletes: true}), new(snapshot.Coverage))
 	row := func(pos int64) map[string]*deletefile.Bitmap {
 		rows := deletefile.NewBitmap(10)
 		rows.Add(pos)

@@ -134,7 +134,7 @@ func TestRewrite_VerifiesPageChecksums(t *testing.T) {
 
 			e.DeleteByColumn(1, `{"id":2}`)
 			tbl := e.Load()
-			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
+			conversion, err := New(Options{}).ConvertDeletes(t.Context(), tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{ConvertDeletes: true}), new(snapshot.Coverage)))
 			require.NoError(t, err)
 			require.Len(t, conversion.Skipped, 1)
 			require.ErrorIs(t, conversion.Skipped[0].Err, spliceparquet.ErrChecksum)

@@ -57,7 +57,7 @@ func (e *fixture) requireSurvivors(want ...int64) {
 	res := rewriteWith(e.T, tbl, e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0]
 	assert.Equal(e.T, want, idsOf([]snapshot.File{{Data: res.Outputs[0]}}))
 
-	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{}), new(snapshot.Coverage)))
+	conversion, err := New(Options{}).ConvertDeletes(ctx, tbl, tableio.New(), planner.NextConversion(tbl, e.plan(planner.Options{ConvertDeletes: true}), new(snapshot.Coverage)))
 	require.NoError(e.T, err)
 	require.Len(e.T, conversion.outputs, 1)
 	data, deletes := conversion.outputs[0].file.Data, []iceberg.DataFile{conversion.outputs[0].deletes}

@@ -93,7 +93,7 @@ func TestConvert_ReplacesBacklogRule(t *testing.T) {
 	f.DeleteKeys(8, 1)
 	rep, err = f.Apply(o)
 	require.NoError(t, err)
-	require.Equal(t, 3, rep.Rewritten.FilesIn, "4 of 9 rows are now known to be deleted")
+	require.Equal(t, 2, rep.Rewritten.FilesIn, "two files are now known to have lost most rows")
 	require.Len(t, tabletest.Rows(t, f.Load()), 4)
 }
 

@@ -146,7 +146,7 @@ func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
 
 			_, err := f.Apply(maintenance.CompactOptions{TargetFileSize: 4 * tabletest.LargestFileSize(t, f.Load())})
 			require.NoError(t, err)
-			require.Greater(t, len(tabletest.Files(t, f.Load())), 4)
+			require.Greater(t, len(tabletest.Files(t, f.Load())), 2)
 			tasks, err := f.Load().Scan(table.WithRowFilter(iceberg.EqualTo(iceberg.Reference("s"), "day 05"))).PlanFiles(t.Context())
 			require.NoError(t, err)
 			require.LessOrEqual(t, len(tasks), 2)
