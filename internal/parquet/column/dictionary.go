@@ -135,7 +135,14 @@ func (d *dictionary) indexScattered(v *Vector, maxBytes int) int {
 		values, width := d.batch.values.data, v.values.width
 		for _, slot := range batch {
 			if slot < nullSlot {
-				slot = d.lookupOrAdd(values[:width])
+				// A known number needs no call, so the lookups overlap too.
+				var found uint32
+				if number, isNumber := d.asNumber(values); isNumber {
+					found = *d.table.find(number)
+				}
+				if slot = found - 1; found == 0 {
+					slot = d.lookupOrAdd(values[:width])
+				}
 				values = values[width:]
 			}
 			out = append(out, slot)
@@ -147,22 +154,27 @@ func (d *dictionary) indexScattered(v *Vector, maxBytes int) int {
 	return len(out)
 }
 
-// lookupOrAdd returns the index of a value, adding it if necessary.
-func (d *dictionary) lookupOrAdd(value []byte) uint32 {
-	var key uint64
-	exact := true
+// asNumber returns the bits of the first value, if the column's values are their own keys in the table.
+func (d *dictionary) asNumber(values []byte) (uint64, bool) {
 	switch d.values.width {
 	case 4:
-		key = uint64(binary.LittleEndian.Uint32(value))
+		return uint64(binary.LittleEndian.Uint32(values)), true
 	case 8:
-		key = binary.LittleEndian.Uint64(value)
+		return binary.LittleEndian.Uint64(values), true
 	default:
+		return 0, false
+	}
+}
+
+// lookupOrAdd returns the index of a value, adding it if necessary.
+func (d *dictionary) lookupOrAdd(value []byte) uint32 {
+	key, exact := d.asNumber(value)
+	if !exact {
 		key = maphash.Bytes(d.seed, value)
-		exact = false
 	}
 
 	for ; ; key++ { // After a hash collision, try the next key.
-		index, known := d.table.lookupOrAdd(key, uint32(d.table.used))
+		index, known := d.table.lookupOrAdd(key)
 		if !known {
 			d.values.add(value)
 			return index

@@ -2,6 +2,7 @@ package column
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -22,6 +23,16 @@ func TestDictionary_KeepsFirstIndexUntilReset(t *testing.T) {
 		}
 		assert.Equal(t, n, d.values.len())
 	}
+}
+
+func TestDictionary_NumbersWithEqualLowBits(t *testing.T) {
+	const n = maxSparseSlots
+	v := longs(2*n, func(i int) int { return i % n << 32 })
+	var d dictionary
+	d.reset(v.desc)
+
+	once := consecutiveSlots(nil, n)
+	assert.True(t, slices.Equal(slices.Concat(once, once), d.index(v, 8*n).slots))
 }
 
 func TestDictionary_ChosenByCompressedSize(t *testing.T) {

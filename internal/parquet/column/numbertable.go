@@ -1,78 +1,66 @@
 package column
 
 import (
-	"hash/maphash"
 	"math/bits"
+	"math/rand/v2"
 )
 
 // Sizes of a numberTable. They must be powers of two.
 const (
 	minSlots       = 1 << 9
-	maxSparseSlots = 1 << 15
+	maxSparseSlots = 1 << 18
 )
 
-// numberTable maps numbers to dictionary indices. It uses open addressing and is at most half full.
-// Lookups dominate dictionary merging, and the built-in map takes twice as long. The zero value is
-// empty.
+// numberTable assigns consecutive indices to distinct numbers. It uses open addressing and is at most half full.
+// Lookups dominate dictionary merging, and the built-in map is several times slower. Call reset before the first use.
 type numberTable struct {
-	slots []numberSlot
-	spare []numberSlot // memory for the next call of grow
-	used  int
-	seed  uint64
+	numbers []uint64
+	slots   []uint32 // an index in numbers plus 1, or 0 if the slot is free
+	seed    uint64
 }
 
-// numberSlot is an entry of a numberTable. It is free if indexPlusOne is 0.
-type numberSlot struct {
-	number       uint64
-	indexPlusOne uint32
-}
+// lookupOrAdd returns the index of v. A new number gets the next index.
+func (t *numberTable) lookupOrAdd(v uint64) (index uint32, known bool) {
+	slot := t.find(v)
+	if *slot > 0 {
+		return *slot - 1, true
+	}
 
-// lookupOrAdd returns the index of v. A new value gets the given index.
-func (t *numberTable) lookupOrAdd(v uint64, index uint32) (at uint32, known bool) {
-	if 2*t.used >= len(t.slots) {
+	t.numbers = append(t.numbers, v)
+	*slot = uint32(len(t.numbers))
+	if 2*len(t.numbers) > len(t.slots) {
 		t.grow()
 	}
-	s := t.find(v)
-	if s.indexPlusOne > 0 {
-		return s.indexPlusOne - 1, true
-	}
-	*s = numberSlot{number: v, indexPlusOne: index + 1}
-	t.used++
-	return index, false
+	return uint32(len(t.numbers) - 1), false
 }
 
-// find returns the slot that holds v, or the free slot where v belongs.
-func (t *numberTable) find(v uint64) *numberSlot {
+// find returns the slot that refers to v, or the free slot where v belongs. It first tries the low bits of v, so
+// a range of IDs or dates has no collisions and takes few cache lines. The later attempts depend on a hash. They
+// reach every slot, because the sequence 5i+c has a full period for any odd c.
+func (t *numberTable) find(v uint64) *uint32 {
 	const multiplier = 0x9e3779b97f4a7c15
-	high, low := bits.Mul64(v^t.seed, multiplier)
-	mask := uint64(len(t.slots) - 1)
-	for i := high ^ low; ; i++ {
-		if s := &t.slots[i&mask]; s.indexPlusOne == 0 || s.number == v {
-			return s
+	for i := v; ; {
+		if slot := &t.slots[i&uint64(len(t.slots)-1)]; *slot == 0 || t.numbers[*slot-1] == v {
+			return slot
 		}
+		high, low := bits.Mul64(v^t.seed, multiplier)
+		i = 5*i + (high ^ low | 1)
 	}
 }
 
 // reset empties the table. It also shrinks it, so that a small dictionary stays in the CPU's cache.
 func (t *numberTable) reset() {
+	t.numbers = t.numbers[:0]
 	t.slots = t.slots[:0]
-	t.used = 0
+	t.seed = rand.Uint64() // A crafted file must not be able to force collisions.
+	t.grow()
 }
 
 func (t *numberTable) grow() {
-	old := t.slots
-	if len(old) == 0 {
-		// A random seed prevents a crafted file from forcing hash collisions.
-		t.seed = maphash.Bytes(maphash.MakeSeed(), nil)
-	}
-
 	// Small tables are kept sparse, because a collision costs a mispredicted branch.
-	t.slots = resize(t.spare, max(minSlots, min(8*len(old), maxSparseSlots), 2*len(old)))
-	t.spare = old
+	t.slots = resize(t.slots, max(minSlots, min(8*len(t.slots), maxSparseSlots), 2*len(t.slots)))
 	clear(t.slots)
-	for _, s := range old {
-		if s.indexPlusOne > 0 {
-			*t.find(s.number) = s
-		}
+	for i, v := range t.numbers {
+		*t.find(v) = uint32(i + 1)
 	}
 }
