@@ -137,8 +137,12 @@ func (p *pool) gatherByteArrays(from *pool, indices []uint32) {
 	offsets[len(indices)] = size
 
 	data := resize(p.data, size)
+	start := 0 // of a run of consecutive values, which takes one copy
 	for n, i := range indices {
-		copy(data[offsets[n]:offsets[n+1]], from.data[from.offsets[i]:])
+		if n+1 == len(indices) || indices[n+1] != i+1 {
+			copy(data[offsets[start]:offsets[n+1]], from.data[from.offsets[indices[start]]:])
+			start = n + 1
+		}
 	}
 	p.data = data
 	p.offsets = offsets

@@ -20,9 +20,14 @@ func (e *encoder) summarize(page *Vector) parquet.Summary {
 	return e.summarizeValues(page.values, nulls)
 }
 
-// summarizeIndexed is like summarizeValues for dictionary indices. It compares each entry once.
+// summarizeIndexed is like summarizeValues for dictionary indices. It compares frequent entries once.
 func (e *encoder) summarizeIndexed(dictionary *pool, indices []uint32, nulls int) parquet.Summary {
 	b := e.page
+	if 4*dictionary.len() > len(indices) { // Too few entries repeat to be worth finding.
+		b.values.gather(dictionary, indices)
+		return e.summarizeValues(&b.values, nulls)
+	}
+
 	seen := resize(b.seen, dictionary.len())
 	clear(seen)
 	for _, index := range indices {
