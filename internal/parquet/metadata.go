@@ -307,8 +307,6 @@ type FileMetaData struct {
 	CreatedBy    string          `thrift:"6,writezero"`
 	ColumnOrders []ColumnOrder   `thrift:"7,writezero"`
 	Encryption   *struct{}       `thrift:"8"`
-	// RawSchema is the serialized schema. ReadFooter sets it, and Append ignores it.
-	RawSchema []byte
 }
 
 // PageHeader precedes every page. Type determines whether Data, Dictionary or DataV2 is set.
@@ -361,8 +359,6 @@ func ReadFooter(b []byte) (*FileMetaData, error) {
 	if _, err := decodeThrift(b, m); err != nil {
 		return nil, fmt.Errorf("read footer: %w", err)
 	}
-
-	m.RawSchema = appendThrift(nil, m.Schema)
 	return m, nil
 }
 

@@ -1,7 +1,7 @@
 package schema
 
 import (
-	"bytes"
+	"slices"
 	"sync"
 
 	"github.com/apache/iceberg-go"
@@ -17,18 +17,19 @@ type Resolver struct {
 	NameMapping iceberg.NameMapping
 	Keep        Keep
 
-	mu      sync.Mutex
-	lastRaw []byte // serialized schema of the last file
-	last    *Schema
+	mu         sync.Mutex
+	lastStored []parquet.SchemaElement // of the last file, before the name mapping
+	last       *Schema
 }
 
 // Resolve is like the Resolve function but first applies the name mapping. The result may be shared
 // between files and must not be modified.
 func (r *Resolver) Resolve(footer *parquet.FileMetaData) (*Schema, error) {
-	if s := r.cached(footer.RawSchema); s != nil {
+	if s := r.cached(footer.Schema); s != nil {
 		return s, s.checkColumnCount(footer)
 	}
 
+	stored := slices.Clone(footer.Schema)
 	if r.NameMapping != nil {
 		if err := ApplyNameMapping(footer, r.NameMapping); err != nil {
 			return nil, err
@@ -41,16 +42,31 @@ func (r *Resolver) Resolve(footer *parquet.FileMetaData) (*Schema, error) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastRaw = footer.RawSchema
+	r.lastStored = stored
 	r.last = s
 	return s, nil
 }
 
-func (r *Resolver) cached(raw []byte) *Schema {
+func (r *Resolver) cached(stored []parquet.SchemaElement) *Schema {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.last == nil || len(raw) == 0 || !bytes.Equal(raw, r.lastRaw) {
+	if !slices.EqualFunc(stored, r.lastStored, equalElements) {
 		return nil
 	}
 	return r.last
+}
+
+// equalElements is like reflect.DeepEqual, which is too slow to call for each column of each file.
+func equalElements(a, b parquet.SchemaElement) bool {
+	shareIfEqual(&a.Type, b.Type)
+	shareIfEqual(&a.Repetition, b.Repetition)
+	shareIfEqual(&a.Converted, b.Converted)
+	shareIfEqual(&a.FieldID, b.FieldID)
+	return a == b
+}
+
+func shareIfEqual[T comparable](a **T, b *T) {
+	if *a != nil && b != nil && **a == *b {
+		*a = b
+	}
 }

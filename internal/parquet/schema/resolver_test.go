@@ -30,9 +30,10 @@ func TestResolver_CachesSchema(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, 1, reordered.Columns()[0].origin.Source, "a different file schema is resolved again")
 
-	inMemory, err := resolver.Resolve(flatFooter(a, b))
+	a.FieldID, b.FieldID = b.FieldID, a.FieldID
+	renumbered, err := resolver.Resolve(stored(b, a))
 	require.NoError(t, err)
-	assert.Equal(t, 0, inMemory.Columns()[0].origin.Source, "a footer that was not read has no stored schema")
+	assert.Equal(t, 0, renumbered.Columns()[0].origin.Source, "only the field IDs differ")
 
 	short := stored(b, a)
 	_, err = resolver.Resolve(short)
