@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math/bits"
 	"slices"
 	"sync"
 
@@ -57,9 +58,33 @@ type equalityKeySet struct {
 	reader      *datafile.Reader
 	columns     *schema.Schema
 	maxSequence map[xxh3.Uint128]int64
-	newest      int64 // highest sequence number
+	filter      keyFilter // of maxSequence, once that is complete
+	newest      int64     // highest sequence number
 	// nullLevels has an element per column. Bit n is set if a key is null at definition level n.
 	nullLevels []uint64
+}
+
+// keyFilter is a Bloom filter with 16 bits per key. It rules out 99% of the other keys, each of which would
+// cost a cache miss in the much larger map.
+type keyFilter []uint64
+
+func newKeyFilter(keys map[xxh3.Uint128]int64) keyFilter {
+	f := make(keyFilter, 1+len(keys)/4)
+	for key := range keys {
+		word, mask := f.locate(key)
+		f[word] |= mask
+	}
+	return f
+}
+
+func (f keyFilter) locate(key xxh3.Uint128) (word, mask uint64) {
+	word, _ = bits.Mul64(key.Hi, uint64(len(f)))
+	return word, 1<<(key.Hi&63) | 1<<(key.Hi>>6&63) | 1<<(key.Hi>>12&63)
+}
+
+func (f keyFilter) mayContain(key xxh3.Uint128) bool {
+	word, mask := f.locate(key)
+	return f[word]&mask == mask
 }
 
 // equalityMatcher finds the rows that equality deletes remove from a group. A rewrite drops exactly these rows.
@@ -120,6 +145,12 @@ func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyM
 		if err != nil {
 			return err
 		}
+		for _, sets := range m.sets {
+			for _, set := range sets {
+				set.filter = newKeyFilter(set.maxSequence)
+			}
+		}
+
 		err = parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
 			return m.markDeleted(ctx, f, deleted[f.Data.FilePath()])
 		})
@@ -165,6 +196,7 @@ func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int,
 // key in a null struct hashes like a null.
 func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) xxh3.Uint128 {
 	const isNull, isNaN, isValue = 0, 1, 2
+	leaves := columns.Columns()
 	var encoded []byte
 	return func(row int) xxh3.Uint128 {
 		encoded = encoded[:0]
@@ -172,7 +204,7 @@ func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) x
 			switch value, isPresent := key.Value(row); {
 			case !isPresent:
 				encoded = append(encoded, isNull)
-			case parquet.CountNaNs(columns.Columns()[i].Descriptor, value) > 0:
+			case leaves[i].Descriptor.IsFloat() && parquet.CountNaNs(leaves[i].Descriptor, value) > 0:
 				encoded = append(encoded, isNaN)
 			default:
 				encoded = append(binary.AppendUvarint(append(encoded, isValue), uint64(len(value))), value...)
@@ -239,7 +271,7 @@ func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, dele
 		err := set.reader.Decode(ctx, f.Data, func(rows int, keys []*column.Vector) error {
 			hash := newKeyHasher(set.columns, keys)
 			for row := range rows {
-				if key := hash(row); m.inPass(key) && set.maxSequence[key] > f.SequenceNumber {
+				if key := hash(row); set.filter.mayContain(key) && set.maxSequence[key] > f.SequenceNumber {
 					deleted.Add(first + int64(row))
 					if err := set.checkNulls(keys, row); err != nil {
 						return err

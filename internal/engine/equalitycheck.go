@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/bits"
 	"slices"
 
 	"compactor/internal/audit"
@@ -93,10 +94,20 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 			}
 		}
 
+		// A bit set fits in the CPU's cache, and spares most rows the lookup in the map.
+		candidates := make([]uint8, 1<<bits.Len(uint(len(deletedAt))))
+		mask := uint64(len(candidates) - 1)
+		for key := range deletedAt {
+			candidates[key[1]/8&mask] |= 1 << (key[1] % 8)
+		}
+
 		err := parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
 			rows := c.deleted[f.Data.FilePath()]
 			oldestApplied := f.Applied.Equality[0].Sequence
 			return forEachKey(ctx, f, func(pos int64, key audit.Key) {
+				if candidates[key[1]/8&mask]&(1<<(key[1]%8)) == 0 {
+					return
+				}
 				if sequence, found := deletedAt[key]; found && sequence >= oldestApplied {
 					rows.Add(pos)
 				}
