@@ -17,14 +17,15 @@ public class ReadOrders {
     for (var input = new Scanner(System.in); input.hasNext(); ) {
       S3FileIO store = stores.computeIfAbsent(input.next(), ReadOrders::connect);
       String metadata = input.next();
-      String key = input.next();
+      String filter = input.next();
+      String value = input.next();
 
       double start = cpuSeconds();
       var query = IcebergGenerics.read(new BaseTable(new StaticTableOperations(metadata, store), "orders"));
-      if (key.equals("scan")) {
-        query.select("o_totalprice", "o_orderdate").where(Expressions.greaterThanOrEqual("o_orderdate", "1993-01-01"));
-      } else {
-        query.where(Expressions.equal("o_orderkey", Long.parseLong(key)));
+      switch (filter) {
+        case "since" -> query.select("o_totalprice", "o_orderdate").where(Expressions.greaterThanOrEqual("o_orderdate", value));
+        case "o_orderdate" -> query.select("o_totalprice", "o_orderdate").where(Expressions.equal(filter, value));
+        default -> query.where(Expressions.<Object>equal(filter, value.matches("[0-9]+") ? Long.valueOf(value) : value));
       }
 
       long count = 0;

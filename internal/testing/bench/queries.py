@@ -3,12 +3,16 @@
 docs/performance.md describes the method and the settings.
 """
 import collections
+import contextlib
 import decimal
 import itertools
 import math
 import os
 import signal
 import subprocess
+
+import pyarrow.compute
+from pyiceberg.table import StaticTable
 
 import arrivals
 import chart
@@ -20,34 +24,46 @@ from console import print_header, print_row, select
 from harness import expect
 
 VARIANTS = {
-    "none": ("No maintenance", chart.GRAY),
-    "spark": ("Spark", chart.ORANGE),
-    "compactor": ("compactor", chart.LIGHT_BLUE),
-    "quiet": ("compactor, a day later", chart.BLUE),
-    "fresh": ("Fresh rewrite", chart.GREEN),
+    "none": "No maintenance",
+    "spark": "Spark",
+    "binpack": "`--strategy binpack`",
+    "compactor": "compactor",
+    "quiet": "compactor, two days later",
+    "fresh": "Fresh table",
 }
+COMMANDS = {"compactor": ["run"], "binpack": ["compact", "--strategy", "binpack"]}
+QUIET_HOURS = 48
 CPU_LIMIT = 10  # Seconds for a query in DuckDB, which can take minutes to apply equality deletes.
 READERS = {
     "DuckDB": [os.environ["BENCH_DUCKDB_PYTHON"], "-B", harness.HERE / "read_orders.py", str(CPU_LIMIT)],
     "Java": ["java", "-XX:+UseSerialGC", "-Dslf4j.internal.verbosity=ERROR", "-cp", os.environ["BENCH_JAVA_JARS"], harness.HERE / "ReadOrders.java"],
 }
 TITLES = [f"{engine} {query}" for query in ("scan", "lookup") for engine in READERS]
+SCAN_SINCE = "1993-01-01"
 LOOKUPS = 5
-REPEATS = 5
-REPEAT_LIMIT = 2  # A measurement that takes more CPU seconds runs only twice.
+WARM_UPS = 5
+REPEATS = 3
+REPEAT_LIMIT = 2  # A measurement that takes more CPU seconds is not repeated.
 
 Cost = collections.namedtuple("Cost", "milliseconds mebibytes requests")
 STOPPED = Cost(1000 * CPU_LIMIT, None, None)
 
-# costs holds a Cost for each of TITLES.
-Table = collections.namedtuple("Table", "metadata amplification files costs")
+# The CPU time of a scan, relative to that of a fresh table. If the scan was stopped, the value is a lower bound.
+Ratio = collections.namedtuple("Ratio", "stopped value")
+
+# A version of a table, with its latest batch and the rows that maintenance has written so far.
+State = collections.namedtuple("State", "metadata batch files data_rows delete_rows")
+
+# final has the last State of each variant. before and after have a State for each run of compactor.
+History = collections.namedtuple("History", "final before after")
 
 
 class Reader:
     """A query engine that stays warm between queries, but caches no files.
 
-    It reads lines of `ADDRESS METADATA_FILE QUERY`, where QUERY is `scan` or an order key. For each line, it prints the
-    number of matching orders, their total price and its CPU seconds. It dies of SIGPROF if it reaches a CPU limit.
+    It reads lines of `ADDRESS METADATA_FILE FILTER VALUE`. FILTER is `since` for the orders from a date on, or a column
+    that must equal the value. For each line, it prints the number of matching orders, their total price and its CPU
+    seconds. It dies of SIGPROF if it reaches a CPU limit.
     """
 
     def __init__(self, engine):
@@ -79,20 +95,69 @@ class Reader:
         return Cost(*(total / len(expected) for total in totals))
 
 
-def expected_results(db):
-    """Computes the results from the source data. The lookups are spread evenly over the keys."""
-    (scan,) = db.sql("SELECT count(*), sum(o_totalprice) FROM final WHERE o_orderdate >= '1993-01-01'").fetchall()
-    ((step,),) = db.sql(f"SELECT count(*) // {LOOKUPS} FROM final").fetchall()
-    orders = db.sql(f"SELECT o_orderkey, o_totalprice FROM final WHERE n % {step} = {step // 2}").fetchall()
-    return {"scan": {"scan": scan}, "lookup": {key: (1, price) for key, price in orders}}
+class Queries:
+    """Measures the queries of a workload, and checks them against results that it computes from the source data."""
+
+    def __init__(self, workload, db, proxy):
+        self.proxy = proxy
+        totals = "count(*), sum(o_totalprice)"
+        self.scans = {batch: db.sql(f"SELECT {totals} FROM rows_after({batch}) WHERE o_orderdate >= '{SCAN_SINCE}'").fetchall()[0]
+                      for batch in range(1, workload.batches + 1)}
+
+        # The lookups are spread evenly over the orders.
+        column = workload.lookup_column
+        ((step,),) = db.sql(f"SELECT max(n) // {LOOKUPS} FROM changes").fetchall()
+        groups = db.sql(f"SELECT {column}, {totals} FROM rows_after({workload.batches}) GROUP BY ALL HAVING bool_or(n % {step} = {step // 2})")
+        self.lookups = {f"{column} {value}": (count, total) for value, count, total in groups.fetchall()}
+
+    def compare(self, reader, query, states, repeats=REPEATS):
+        """Returns the best Cost of each state. The states take turns, so that changes in the machine's speed affect them alike."""
+        best = {}
+        for _, state in itertools.product(range(repeats), dict.fromkeys(states)):
+            expected = {f"since {SCAN_SINCE}": self.scans[state.batch]} if query == "scan" else self.lookups
+            if state not in best or best[state].milliseconds * len(expected) < 1000 * REPEAT_LIMIT:
+                cost = reader.measure(self.proxy, state.metadata, expected)
+                best[state] = min(cost, best.get(state, cost))
+        return best
+
+    def ratio(self, costs, state, fresh):
+        """The fresh table has the final rows, so its cost is scaled to the row count of the state."""
+        size = self.scans[state.batch][0] / self.scans[fresh.batch][0]
+        return Ratio(costs[state] is STOPPED, costs[state].milliseconds / (size * costs[fresh].milliseconds))
+
+    def scan_ratios(self, reader, states, fresh, repeats):
+        """Yields the Ratio of each state, newest first, but ends at the first scan that is stopped."""
+        for state in dict.fromkeys(reversed(states)):
+            ratio = self.ratio(self.compare(reader, "scan", [state, fresh], repeats), state, fresh)
+            yield ratio
+            if ratio.stopped:
+                return
+
+    def pyiceberg_reads(self, source, state):
+        """Reports whether PyIceberg supports the state. A wrong result is a failure."""
+        table = StaticTable.from_metadata(state.metadata, source.io.properties)
+        try:
+            prices = table.scan(f"o_orderdate >= '{SCAN_SINCE}'", ("o_totalprice",)).to_arrow()["o_totalprice"]
+        except (ValueError, NotImplementedError) as error:
+            if "equality deletes" in str(error):
+                return False
+            raise
+        expect(f"result of PyIceberg in {state.metadata}", (len(prices), pyarrow.compute.sum(prices).as_py()), self.scans[state.batch])
+        return True
 
 
-def describe(source, name):
-    """Returns the current state of a table."""
-    summaries = [snapshot["summary"] for snapshot in sorted(source.metadata(name)["snapshots"], key=lambda s: s["sequence-number"])]
-    rewritten = sum(int(summary.get("added-records", 0)) for summary in summaries if summary["operation"] == "replace")
-    ingested = int(source.metadata("batches")["snapshots"][0]["summary"]["total-records"])
-    return Table(source.metadata_file(name), rewritten / ingested, "{total-data-files} + {total-delete-files}".format_map(summaries[-1]), {})
+def describe(source, name, batch):
+    """Returns the current State of a table."""
+    metadata = source.metadata(name)
+    summaries = [snapshot["summary"] for snapshot in sorted(metadata["snapshots"], key=lambda s: s["sequence-number"])]
+    expect("expired snapshots", metadata["last-sequence-number"] - len(summaries), 0)
+    maintenance = [summary for summary in summaries if summary["operation"] == "replace" or "compactor.delete-conversion" in summary]
+
+    def added(kind):
+        return sum(int(summary.get(f"added-{kind}", 0)) for summary in maintenance)
+
+    files = "{total-data-files} + {total-delete-files}".format_map(summaries[-1])
+    return State(source.metadata_file(name), batch, files, added("records"), added("position-deletes") + added("equality-deletes"))
 
 
 def write_baselines(source, workload, db):
@@ -101,89 +166,135 @@ def write_baselines(source, workload, db):
         writer = workloads.Writer(workload, source, address)
         writer.stage(db)
         writer.load("fresh", "final")
-        writer.feed(["none", "spark"], lambda: spark.session().sql("CALL bench.system.rewrite_data_files(table => 'db.spark')"))
+        if names := [name for name in workload.rivals if name not in COMMANDS]:
+            for _ in writer.feed(names):
+                if "spark" in names:
+                    spark.session().sql("CALL bench.system.rewrite_data_files(table => 'db.spark')")
 
 
 def write_with_compactor(source, workload, address):
+    """Writes the other tables on a virtual clock, and returns the History."""
+    names = [name for name in ("compactor", *workload.rivals) if name in COMMANDS]
+
+    def wait(hours):
+        for name in names if hours else ():
+            arrivals.backdate(source, name, lambda at: at - hours * 3_600_000)
+            with contextlib.suppress(FileNotFoundError):  # The hint follows the real clock.
+                source.io.delete(source.metadata(name)["location"] + "/_compactor/hint.json")
+
     def run():
-        harness.Row(env=s3.client_env(f"http://{address}")).compactor(source, "run", "db.compactor")
+        for name in names:
+            harness.Row(env=s3.client_env(f"http://{address}")).compactor(source, *COMMANDS[name], f"db.{name}")
 
-    workloads.Writer(workload, source, address).feed(["compactor"], run)
-    active = describe(source, "compactor")
-    arrivals.backdate(source, "compactor", lambda at: at - 86_400_000)
-    run()
-    return {"compactor": active, "quiet": describe(source, "compactor")}
+    before, after = [], []
+    with contextlib.closing(workloads.Writer(workload, source, address).feed(names)) as batches:
+        for batch in batches:
+            hours = (0, *workload.runs) if batch > workload.backlog else (0,)
+            for previous, hour in itertools.pairwise(hours):
+                wait(hour - previous)
+                before.append(describe(source, "compactor", batch))
+                run()
+                after.append(describe(source, "compactor", batch))
+            if batch < workload.batches:
+                wait(workload.period - hours[-1])
 
-
-def run_workload(name, variants, readers):
-    """Returns a Table for each variant."""
-    workload = workloads.WORKLOADS[name]
-    with workload.rows() as db:
-        source = harness.Input(f"queries-{name}-{workloads.SIZE}", write_baselines, workload, db)
-        queries = expected_results(db)
-
-    with s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
-        ours = write_with_compactor(source, workload, address) if {"compactor", "quiet"} & set(variants) else {}
-        tables = {variant: ours.get(variant) or describe(source, variant) for variant in variants}
-
-        # The tables take turns, so that warm-up and changes in the machine's speed affect them alike.
-        for repeat, engine, query, table in itertools.product(range(REPEATS), readers, queries, tables.values()):
-            title = f"{engine} {query}"
-            best = table.costs.get(title)
-            is_slow = best is STOPPED or repeat >= 2 and best.milliseconds * len(queries[query]) > 1000 * REPEAT_LIMIT
-            if not is_slow:
-                cost = readers[engine].measure(proxy, table.metadata, queries[query])
-                table.costs[title] = min(cost, best or cost)
-    return tables
-
-
-def format_time(cost):
-    return f"over {CPU_LIMIT} s" if cost is STOPPED else f"{cost.milliseconds:,.0f}"
+    final = {name: describe(source, name, workload.batches) for name in (*workload.rivals, "compactor")}
+    if workload.runs[-1] < QUIET_HOURS:
+        wait(QUIET_HOURS)
+        run()
+        final["quiet"] = describe(source, "compactor", workload.batches)
+    final["fresh"] = describe(source, "fresh", workload.batches)
+    return History(final, before, after)
 
 
 def format_cost(cost):
-    return format_time(cost) + ("" if cost is STOPPED else f" / {cost.mebibytes:.1f} / {cost.requests:,.0f}")
+    return f"over {CPU_LIMIT} s" if cost is STOPPED else f"{cost.milliseconds:,.0f} / {cost.mebibytes:.1f} / {cost.requests:,.0f}"
+
+
+def format_ratio(ratio):
+    return f"over {math.floor(ratio.value)}" if ratio.stopped else f"{ratio.value:.1f}"
+
+
+def format_amplification(source, state):
+    ingested = int(source.metadata("batches")["snapshots"][0]["summary"]["total-records"])
+    rows = state.data_rows + state.delete_rows
+    return (f"{rows / ingested:.1f}" if rows else "0") + (f" ({state.delete_rows / ingested:.1f})" if state.delete_rows else "")
+
+
+def report_final(source, workload, final, queries, readers):
+    """Prints a row for each variant. Returns the Ratio of each engine and variant."""
+    costs = {}
+    for query, reader in itertools.product(("scan", "lookup"), readers):
+        queries.compare(reader, query, [final["fresh"]], WARM_UPS if query == "scan" else 1)
+        costs[query, reader.engine] = queries.compare(reader, query, final.values())
+
+    for title, (variant, state) in itertools.zip_longest([workload.title], final.items(), fillvalue=""):
+        print_row(title, VARIANTS[variant], format_amplification(source, state), state.files, *(format_cost(column[state]) for column in costs.values()))
+    return {(engine, variant): queries.ratio(costs["scan", engine], state, final["fresh"]) for engine in READERS for variant, state in final.items()}
+
+
+def summarize_runs(source, workload, history, queries, readers):
+    """Returns a row of results for the states around the runs of compactor."""
+    cells = [workload.title, format_amplification(source, history.after[-1])]
+    for (states, repeats), reader in itertools.product([(history.after, REPEATS), (history.before, 1)], readers):
+        ratios = sorted(queries.scan_ratios(reader, states, history.final["fresh"], repeats))
+        median, worst = ratios[len(ratios) // 2], ratios[-1]
+        cells.append(format_ratio(worst) + ("" if worst.stopped else f" ({format_ratio(median)})"))
+
+    if workload.statement != workloads.UPSERT:
+        return [*cells, ""]
+    return [*cells, f"{sum(queries.pyiceberg_reads(source, state) for state in history.after)} of {len(history.after)}"]
 
 
 def plot(results):
-    figure = chart.new(10, 0.6 + 1.5 * len(results))
-    figure.supxlabel("Lower is better. Each panel has its own scale, and hatched bars are cut off.", fontsize=9)
-    grid = figure.subplots(len(results), len(TITLES) + 1, sharey="row", squeeze=False)
-    for panel, title in zip(grid[0], [f"{title}\nCPU ms" for title in TITLES] + ["Write\namplification"]):
-        panel.set_title(title, loc="left", fontsize=10)
-
-    for panels, (workload, tables) in zip(grid, results.items()):
-        names, colors = zip(*(VARIANTS[variant] for variant in tables))
-        columns = [[(table.costs[title].milliseconds, format_time(table.costs[title])) for table in tables.values()] for title in TITLES]
-        columns.append([(table.amplification, f"{table.amplification:.1f}") for table in tables.values()])
-        for panel, column in zip(panels, columns):
-            values, labels = zip(*column)
-            end = min(max(values), 20 * min(values) or math.inf) or 1
-            bars = panel.barh(names, [min(value, end) for value in values], color=colors, edgecolor="white", hatch=["//" * (value > end) for value in values])
-            panel.bar_label(bars, labels, padding=3, fontsize=9)
-            panel.set(xlim=(0, 1.6 * end), xticks=[])
-            panel.tick_params(left=False)
-            panel.spines.bottom.set_visible(False)
-        panels[0].invert_yaxis()
-        panels[0].set_ylabel(workload, fontweight="bold")
+    """results maps the title of a workload to the result of report_final."""
+    end = 12
+    figure = chart.new(8, 1.2 + 0.7 * len(results))
+    figure.supxlabel("CPU time of a scan, relative to a fresh table (dotted). Lower is better. Hatched bars are cut off.", fontsize=9)
+    for panel, engine in zip(figure.subplots(1, len(READERS), sharey=True), READERS):
+        for offset, variant, color in (-0.27, "none", chart.GRAY), (0, "spark", chart.ORANGE), (0.27, "compactor", chart.BLUE):
+            ratios = [result[engine, variant] for result in results.values()]
+            bars = panel.barh([row + offset for row in range(len(ratios))], [min(ratio.value, end) for ratio in ratios], 0.27,
+                              label=VARIANTS[variant], color=color, edgecolor="white", hatch=["//" * (ratio.value > end) for ratio in ratios])
+            panel.bar_label(bars, [f"{format_ratio(ratio)}×" for ratio in ratios], padding=3, fontsize=9)
+        panel.axvline(1, color="black", linestyle=":", linewidth=0.8)
+        panel.set_title(engine, loc="left", fontsize=10)
+        panel.set(xlim=(0, 1.3 * end), xticks=[], ylim=(len(results) - 0.5, -0.5), yticks=range(len(results)), yticklabels=list(results))
+        panel.tick_params(left=False)
+        panel.spines.bottom.set_visible(False)
+    figure.legend(handles=figure.axes[0].containers, loc="outside upper center", ncols=3, frameon=False)
     chart.save(figure, "queries")
 
 
 def main():
-    variants = select("BENCH_VARIANTS", VARIANTS)
-    readers = {engine: Reader(engine) for engine in READERS}
     jobs = select("BENCH_JOBS", workloads.WORKLOADS)
+    readers = [Reader(engine) for engine in READERS]
+    summaries, charted = [], {}
 
-    print("Each query shows CPU ms / MiB / requests.")
-    print_header("Workload", "Maintenance", "WA", "Data + delete files", *TITLES)
-    results = {}
+    print("After the last batch. Each query shows CPU ms / MiB / requests.")
+    print_header("Workload", "Maintenance", "WA (deletes)", "Data + delete files", *TITLES)
     for job in jobs:
-        workload = workloads.WORKLOADS[job].title
-        results[workload] = run_workload(job, variants, readers)
-        for variant, table in results[workload].items():
-            costs = (format_cost(table.costs[title]) for title in TITLES)
-            print_row(workload if variant == variants[0] else "", VARIANTS[variant][0], f"{table.amplification:.1f}", table.files, *costs)
-    plot(results)
+        workload = workloads.WORKLOADS[job]
+        db = workload.rows()
+        source = harness.Input(f"queries-{job}-{workloads.SIZE}", write_baselines, workload, db)
+        if harness.PREPARE_ONLY:
+            continue
+
+        with db, s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
+            history = write_with_compactor(source, workload, address)
+            queries = Queries(workload, db, proxy)
+            ratios = report_final(source, workload, history.final, queries, readers)
+            if "spark" in workload.rivals:
+                charted[workload.title] = ratios
+            if len(history.after) > 1:
+                summaries.append(summarize_runs(source, workload, history, queries, readers))
+
+    print("\nAround each run of compactor. Each scan shows the worst (median) CPU time relative to a fresh table.")
+    print_header("Workload", "WA (deletes)", *(f"{engine} {when}" for when in ("after", "before") for engine in READERS), "PyIceberg reads after")
+    for summary in summaries:
+        print_row(*summary)
+    if charted:
+        plot(charted)
 
 
 if __name__ == "__main__":

@@ -19,15 +19,16 @@ db = query.connect()
 db.execute("SET enable_progress_bar = false")
 
 for line in sys.stdin:
-    address, metadata, key = line.split()
+    address, metadata, filter_name, value = line.split()
     query.use_store(db, address)
     db.execute("SET enable_external_file_cache = false; SET enable_external_file_cache = true")  # Empties the cache.
 
     signal.setitimer(signal.ITIMER_PROF, float(sys.argv[1]))
     start = cpu_seconds()
-    if key == "scan":
-        ((count, total),) = db.execute(f"SELECT count(*), sum(o_totalprice) FROM iceberg_scan('{metadata}') WHERE o_orderdate >= '1993-01-01'").fetchall()
-    else:
-        rows = db.execute(f"SELECT o_totalprice, * FROM iceberg_scan('{metadata}') WHERE o_orderkey = {key}").fetchall()
+    if filter_name == "o_orderkey":
+        rows = db.execute(f"SELECT o_totalprice, * FROM iceberg_scan('{metadata}') WHERE o_orderkey = '{value}'").fetchall()
         count, total = len(rows), sum(row[0] for row in rows)
+    else:
+        operator = ">=" if filter_name == "since" else "="
+        ((count, total),) = db.execute(f"SELECT count(*), sum(o_totalprice) FROM iceberg_scan('{metadata}') WHERE o_orderdate {operator} '{value}'").fetchall()
     print(count, total, cpu_seconds() - start, flush=True)
