@@ -59,8 +59,8 @@ class Workload:
             FROM inserts UNION ALL
             SELECT inserts.* REPLACE ((o_totalprice + later)::DECIMAL(15, 2) AS o_totalprice, later::INT AS batch)
             FROM inserts JOIN generate_series(1, {self.batches}) batches(later) ON later > batch
-            WHERE hash(n * {self.batches} + later) % {self.loaded_rows}
-                < {self.batch_rows} * ({self.scattered} + if(n > 0.9 * {self.loaded_rows} + (later - 1) * {new_rows}, 10 * {self.recent}, 0));
+            WHERE hash(n * {self.batches} + later) % {LOADED_ROWS}
+                < {self.batch_rows} * ({self.scattered} + if(n > 0.9 * {LOADED_ROWS} + (later - 1) * {new_rows}, 10 * {self.recent}, 0));
 
             CREATE MACRO rows_after(latest) AS TABLE FROM changes WHERE batch <= latest QUALIFY batch = max(batch) OVER (PARTITION BY n)""")
 
@@ -77,7 +77,7 @@ WORKLOADS = {
     "uuid": Workload("UUID upserts", UPSERT, recent=0.45, scattered=0.05, key="md5(n::VARCHAR)::UUID::VARCHAR"),
     "weekly": Workload("Weekly upserts", UPSERT, batch_rows=LOADED_ROWS // 100, batches=6, scattered=0.5, period=7 * 24, runs=(0, 48)),
     # The keys are random, so that only the date shows the order of the loads.
-    "daily": Workload("Daily loads", DAILY_LOAD, ("none", "binpack"), loaded_rows=LOADED_ROWS // 50, batches=29, period=24, backlog=28,
+    "daily": Workload("Daily loads", DAILY_LOAD, ("none", "binpack"), loaded_rows=0, batches=30, period=24, backlog=29,
                       key="(hash(n) >> 24)::BIGINT", date="DATE '1998-01-01' + batch", load_order="batch, o_custkey", lookup_column="o_orderdate"),
     # The load and the batch each add a file of about 45% of the target size to each partition.
     "healthy": Workload("Healthy old table", APPEND, ("none",), loaded_rows=LOADED_ROWS * 7 // 10, batch_rows=LOADED_ROWS * 7 // 10, batches=1,
