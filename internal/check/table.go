@@ -70,7 +70,7 @@ func describeEngine(s *table.Snapshot) string {
 	return ""
 }
 
-// isRewrite reports whether a snapshot has the operation replace, and its parent is retained.
+// isRewrite reports whether a snapshot keeps the rows of its parent, which is retained.
 func (t *tableInfo) isRewrite(id int64) bool {
 	s := t.snapshots[id]
 	return s != nil && s.Summary != nil && history.PreservesRows(s.Summary) && s.ParentSnapshotID != nil && t.snapshots[*s.ParentSnapshotID] != nil

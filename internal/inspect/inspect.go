@@ -363,7 +363,7 @@ func summarizeSnapshots(md table.Metadata, now time.Time, written map[int64]int6
 		out.Count++
 		if s.Summary != nil {
 			added := cmp.Or(history.Count(&s, "added-files-size"), written[s.SnapshotID])
-			if s.Summary.Operation == table.OpReplace {
+			if history.PreservesRows(s.Summary) {
 				out.RewrittenBytes += added
 			} else {
 				out.WrittenBytes += added
