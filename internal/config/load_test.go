@@ -71,7 +71,7 @@ func TestLoad_Defaults(t *testing.T) {
 		CommitRetryTimeout: Duration(time.Minute)}, c.Claim)
 	assert.Equal(t, Policy{
 		Branch: "main",
-		Compact: Compact{Enabled: true, TargetFileSize: 512 << 20, MinInputFiles: 5, DeleteRatioThreshold: 0.3,
+		Compact: Compact{Enabled: true, TargetFileSize: 512 << 20, MinInputFiles: 5, DeleteRatioThreshold: 0.3, RewriteDeletes: true,
 			MaxFileGroupSize: 100 << 30, Strategy: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},
 		Statistics: Statistics{Partitions: true},
