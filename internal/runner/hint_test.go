@@ -18,6 +18,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/compact"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -127,7 +128,12 @@ func TestHint_UnfinishedSearchIsRepeated(t *testing.T) {
 	}
 }
 
-func TestHint_UpsertsAreMergedWithoutColdManifests(t *testing.T) {
+// beforeConversion returns a scheduled compaction in which equality deletes wait, as they do in a large table.
+func beforeConversion() maintenance.Step {
+	return steptest.Tuned(scheduled(), func(o *compact.Options) { o.Plan.ConvertDeletes = false })
+}
+
+func TestHint_ColdManifestsAreReadOnlyForAConversion(t *testing.T) {
 	t.Parallel()
 	opens := map[string]int{}
 	h := newIdleTable(t, steptest.Options{Verify: true, Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
@@ -142,11 +148,15 @@ func TestHint_UpsertsAreMergedWithoutColdManifests(t *testing.T) {
 	rows := tabletest.Rows(t, h.Load())
 
 	clear(opens)
-	rep := h.run()[result.StepCompact]
+	steps, err := h.Run(beforeConversion())
+	require.NoError(t, err)
+	rep := steps[result.StepCompact]
 	require.Zero(t, opens[cold[0].FilePath()])
 	require.Equal(t, 44, rep.Before.Files)
 	require.Equal(t, 4, rep.Rewritten.FilesIn)
-	require.Equal(t, 1, rep.EqualityFiles)
+	require.Equal(t, rows, tabletest.Rows(t, h.Load()))
+
+	require.Equal(t, 4, h.run()[result.StepCompact].DeletesConverted)
 	require.Equal(t, rows, tabletest.Rows(t, h.Load()))
 }
 
@@ -168,7 +178,14 @@ func TestHint_ForgeryChangesNoRows(t *testing.T) {
 			rows := tabletest.Rows(t, h.Load())
 
 			h.forgeCold(isCold)
-			require.Positive(t, h.run()[result.StepCompact].ManifestsSkipped)
+			steps, err := h.Run(beforeConversion())
+			require.NoError(t, err)
+			require.Positive(t, steps[result.StepCompact].ManifestsSkipped)
+			require.Equal(t, rows, tabletest.Rows(t, h.Load()))
+
+			h.commit(h.keys(9, 1))
+			rows = tabletest.Rows(t, h.Load())
+			h.run()
 			require.Equal(t, rows, tabletest.Rows(t, h.Load()))
 		})
 	}

@@ -24,7 +24,7 @@ func TestAddedAt_ExtrapolatesExpiredCommits(t *testing.T) {
 	require.NoError(t, err)
 
 	addedAt := AddedAt(table.New(table.Identifier{"db", "t"}, meta, "", nil, nil))
-	for sequence, offset := range map[int64]time.Duration{1001: 5 * time.Minute, 1000: 0, 988: -time.Hour, 1: -24 * time.Hour} {
+	for sequence, offset := range map[int64]time.Duration{1001: 5 * time.Minute, 1000: 0, 988: -time.Hour, 1: -48 * time.Hour} {
 		require.Equal(t, offset, addedAt(&Entry{fileSequence: sequence}).Sub(oldest), "sequence number %d", sequence)
 	}
 }

@@ -33,12 +33,13 @@ func TestFlink_ConvertedDeletes(t *testing.T) {
 			s := newStreamScenario(t, "flink", "converted")
 			s.upsert = true
 			s.job = newFlinkJob(t, s, false,
-				"(id BIGINT, seq BIGINT, PRIMARY KEY (id) NOT ENFORCED) WITH ('write.upsert.enabled'='true', 'format-version'='"+version+"')")
+				"(id BIGINT, seq BIGINT, PRIMARY KEY (id) NOT ENFORCED) WITH ('write.upsert.enabled'='true', 'format-version'='"+version+"', "+
+					"'compactor.compact.min-file-size'='1', 'compactor.compact.delete-ratio-threshold'='1')")
 			h, name := s.harness, s.harness.table(s.table)
 
 			convert := func(status string) {
 				data := tabletest.Files(t, h.load(s.table))
-				code, steps, log := h.compactor(s.table, "compact", "--rewrite-deletes", "--min-input-files", "100", "--delete-ratio-threshold", "1")
+				code, steps, log := h.compactor(s.table, "run")
 				require.Zero(t, code, log)
 				require.Equal(t, status, steps[0].Status, steps[0].Reason)
 				require.ElementsMatch(t, data, tabletest.Files(t, h.load(s.table)))
