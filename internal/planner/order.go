@@ -2,7 +2,6 @@ package planner
 
 import (
 	"cmp"
-	"path"
 	"slices"
 	"sort"
 
@@ -29,14 +28,7 @@ func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
 		x, y := cmp.Or(v.commits[a.SnapshotID], expired), cmp.Or(v.commits[b.SnapshotID], expired)
 		return cmp.Or(cmp.Compare(x.TimestampMs, y.TimestampMs), cmp.Compare(a.SnapshotID, b.SnapshotID))
 	}
-
-	// Writers number the files of a commit, not always with leading zeros.
-	xDir, x := path.Split(a.Path())
-	yDir, y := path.Split(b.Path())
-	if xDir != yDir {
-		return cmp.Compare(xDir, yDir)
-	}
-	return cmp.Or(cmp.Compare(len(x), len(y)), cmp.Compare(x, y))
+	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.Path(), b.Path()))
 }
 
 // isUpdated reports whether rows of a data file are deleted, or a writer has added it in place of other files.

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"sync"
@@ -117,6 +118,7 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 	}
 	keys := partition.Keys{Spec: *spec}
 	tuples := make(map[string]tuple)
+	position := int64(crc32.ChecksumIEEE([]byte(m.FilePath()))) << 32
 	for me, err := range reader.Entries(ctx, m) {
 		if err != nil {
 			return err
@@ -135,7 +137,11 @@ func visitManifest(ctx context.Context, tbl *table.Table, reader manifest.Reader
 			shared = tuple{key, df.Partition()}
 			tuples[key] = shared
 		}
-		e := &Entry{File: manifest.WithoutStatistics(df, shared.values), Sequence: dataSequence, PartitionKey: shared.key, SnapshotID: me.SnapshotID(), manifest: m}
+		position++
+		e := &Entry{
+			File: manifest.WithoutStatistics(df, shared.values), Sequence: dataSequence, PartitionKey: shared.key,
+			SnapshotID: me.SnapshotID(), Position: position, manifest: m,
+		}
 		if sequence := me.FileSequenceNum(); sequence != nil {
 			e.fileSequence = *sequence
 		}

@@ -19,6 +19,8 @@ type Entry struct {
 	Sequence     int64  // data sequence number
 	PartitionKey string // see partition.Key
 	SnapshotID   int64  // that added the file
+	// Position orders the entries of a manifest as it lists them. Its high bits keep different manifests apart.
+	Position int64
 	// Borrowed reports whether a batch or a partial snapshot sees the file, but is not responsible for it.
 	Borrowed bool
 

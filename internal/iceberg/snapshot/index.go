@@ -417,7 +417,7 @@ func (x *index) pruningKeepsDeletes() (bool, error) {
 // appendBody encodes e. It overwrites b, which saves an allocation.
 func (x *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
 	*b = body{
-		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence, SnapshotID: e.SnapshotID,
+		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence, SnapshotID: e.SnapshotID, Position: e.Position,
 		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath),
 		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.ExtraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, x.metrics.allZero),
 	}
@@ -443,7 +443,8 @@ func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
 
 	part := x.partitions[h.partition]
 	e := &Entry{
-		File: b.File.File(part.values), Sequence: h.sequence, fileSequence: b.FileSequence, PartitionKey: part.key, SnapshotID: b.SnapshotID,
+		File: b.File.File(part.values), Sequence: h.sequence, fileSequence: b.FileSequence, PartitionKey: part.key,
+		SnapshotID: b.SnapshotID, Position: b.Position,
 		bounded: b.Bounded, lowPath: string(b.LowPath), highPath: string(b.HighPath),
 		metricsLoaded: b.MetricsLoaded, ExtraMetrics: b.ExtraMetrics,
 	}

@@ -147,6 +147,7 @@ var bodySchema = avro.MustParse(`{"type": "record", "name": "body", "fields": [
 	{"name": "file", "type": ` + manifest.SlimRecordSchema + `},
 	{"name": "file_sequence", "type": "long"},
 	{"name": "snapshot_id", "type": "long"},
+	{"name": "position", "type": "long"},
 	{"name": "bounded", "type": "boolean"},
 	{"name": "low_path", "type": "bytes"},
 	{"name": "high_path", "type": "bytes"},
@@ -170,6 +171,7 @@ type body struct {
 	File          manifest.SlimRecord `avro:"file"`
 	FileSequence  int64               `avro:"file_sequence"`
 	SnapshotID    int64               `avro:"snapshot_id"`
+	Position      int64               `avro:"position"`
 	Bounded       bool                `avro:"bounded"`
 	LowPath       []byte              `avro:"low_path"`
 	HighPath      []byte              `avro:"high_path"`

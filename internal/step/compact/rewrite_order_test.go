@@ -153,3 +153,13 @@ func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
 		})
 	}
 }
+
+func TestCommitOrder_FollowsTheManifestWithinACommit(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident), 12, 4000)
+
+	_, err := f.Apply(maintenance.CompactOptions{TargetFileSize: 2 * tabletest.LargestFileSize(t, tbl)})
+	require.NoError(t, err)
+	require.Greater(t, len(tabletest.Files(t, f.Load())), 1)
+	require.Equal(t, 1, filesPerLookup(f, 12*4000))
+}
