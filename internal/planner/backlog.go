@@ -81,7 +81,8 @@ func mayMatch(s *snapshot.Snapshot, data, deletes []*snapshot.Entry) []*snapshot
 // delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
 func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
 	isQuiet := b.options.Now.Sub(b.lastDelete[e.Scope()]) >= quietPeriod
-	return isQuiet && b.options.DeleteRatioThreshold <= 1 && ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= minGain
+	toleratesDeletes := b.options.DeleteRatioThreshold > defaultDeleteRatioThreshold
+	return isQuiet && !toleratesDeletes && ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= minGain
 }
 
 // includes reports whether a data file with the given deletes should be rewritten.

@@ -17,6 +17,9 @@ func TestQuietPartition_LosesDeletedRows(t *testing.T) {
 	require.Zero(t, r.run())
 
 	r.commit(quietPeriod)
+	r.options.DeleteRatioThreshold = 0.8
+	require.Zero(t, r.run())
+	r.options.DeleteRatioThreshold = 0
 	require.Equal(t, 1, r.run())
 }
 

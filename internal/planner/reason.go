@@ -45,7 +45,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case mostCandidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case o.RequireGain && (mostCandidates == 0 || mostCandidates >= minFiles):
-		reason = "no rewrite would lower the scan cost by a tenth (compact --target-file-size resizes files anyway)"
+		reason = "the data files are large enough: merging them would not lower their scan cost by a tenth (compact --min-input-files 2 merges them anyway)"
 	case mostCandidates == 0:
 		reason = fmt.Sprintf("all data files are between %s and %s (compact --min-file-size and --max-file-size)", textfmt.Bytes(o.MinFileSize), textfmt.Bytes(o.MaxFileSize))
 	case mostCandidates >= minFiles:
