@@ -58,7 +58,8 @@ func (s *Session) checkPublished(tbl *table.Table) error {
 		for snap := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
 			if snap.SnapshotID == head.SnapshotID && time.Now().Before(deadline) {
 				return outcome.WithLimitation(outcome.LimitationUnpublishedBranch, fmt.Errorf("branch %q is ahead of main, and could not be "+
-					"fast-forwarded after a commit; waiting until it is published or dropped, or until %s: %w", name, deadline.UTC().Format(time.RFC3339), outcome.ErrSkipped))
+					"fast-forwarded after a commit; waiting until it is published or dropped, or until %s (compactor compact does not wait): %w",
+					name, deadline.UTC().Format(time.RFC3339), outcome.ErrSkipped))
 			}
 			if history.StepOf(snap) == "" {
 				deadline = time.UnixMilli(snap.TimestampMs).Add(history.MaxJobDuration)
