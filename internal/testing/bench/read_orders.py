@@ -17,11 +17,11 @@ def cpu_seconds():
 
 db = query.connect()
 db.execute("SET enable_progress_bar = false")
+db.execute("SET enable_external_file_cache = false")  # With it, DuckDB 1.5.5 can mix up the deletion vectors of a Puffin file.
 
 for line in sys.stdin:
     address, metadata, filter_name, value = line.split()
     query.use_store(db, address)
-    db.execute("SET enable_external_file_cache = false; SET enable_external_file_cache = true")  # Empties the cache.
 
     signal.setitimer(signal.ITIMER_PROF, float(sys.argv[1]))
     start = cpu_seconds()
