@@ -30,7 +30,7 @@ import (
 type fileCounts struct {
 	total      inspect.Data
 	partitions map[string]*inspect.Partition
-	smallSizes map[string][]int64 // by partition
+	smallSizes map[string][]int64 // of the files that are worth merging, by partition
 }
 
 // createMetadataOnlyTable creates a table whose data files exist only in its manifests. It commits
@@ -69,6 +69,8 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 			if size < small {
 				sum.total.SmallFiles, partition.SmallFiles = sum.total.SmallFiles+1, partition.SmallFiles+1
 				sum.total.SmallBytes, partition.SmallBytes = sum.total.SmallBytes+size, partition.SmallBytes+size
+			}
+			if size < (128<<20)/4 {
 				sum.smallSizes[partition.Name] = append(sum.smallSizes[partition.Name], size)
 			}
 			if size > (128<<20)*180/100 {
@@ -125,7 +127,10 @@ func TestInspect_100000Files(t *testing.T) {
 	saved := int64(0)
 	for _, partition := range want.partitions {
 		sizes := slices.Sorted(slices.Values(want.smallSizes[partition.Name]))
-		n, total := partition.SmallFiles, partition.SmallBytes
+		n, total := int64(len(sizes)), int64(0)
+		for _, size := range sizes {
+			total += size
+		}
 		for n > 0 && sizes[n-1] > 2*(total-sizes[n-1]) {
 			n, total = n-1, total-sizes[n-1]
 		}
