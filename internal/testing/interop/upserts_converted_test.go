@@ -9,12 +9,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/testing/tabletest"
 )
 
-// Iceberg Java and DuckDB apply a merged equality delete file as they applied its inputs.
-func TestUpserts_MergedEqualityDeletes(t *testing.T) {
+// Iceberg Java and DuckDB read the same rows after a conversion, for each type of key.
+func TestUpserts_ConvertedEqualityDeletes(t *testing.T) {
 	for kind, keys := range map[string][]string{
 		"VARCHAR":       {`""`, `"größe 🙂"`, `"` + strings.Repeat("long ", 1000) + `"`, "null"},
 		"INTEGER":       {"0", "-1", "2147483647", "null"},
@@ -55,7 +53,7 @@ func TestUpserts_MergedEqualityDeletes(t *testing.T) {
 
 			code, steps, log := h.compactor("t", "compact", "--delete-ratio-threshold", "1")
 			require.Zero(t, code, "%+v\n%s", steps, log)
-			require.Contains(t, strings.Join(tabletest.DeleteFilePaths(t, h.load("t")), " "), "-eq-deletes-merged.parquet", steps[0].Reason)
+			require.Contains(t, steps[0].Reason, "converted")
 			require.Equal(t, before, ids())
 		})
 	}
