@@ -5,11 +5,11 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/apache/iceberg-go/table"
+
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
-
-	"github.com/apache/iceberg-go/table"
 )
 
 // Most tables declare no sort order, but their rows have one, and queries prune on it. Appended files keep the order of
