@@ -1,6 +1,7 @@
 package compact_test
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -70,6 +71,20 @@ func TestCompact_RemovesDanglingDeletes(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, outcome.NothingToDo, rep.Status)
 	assert.Equal(t, 1, f.Claim.Acquired())
+}
+
+func TestCompact_SkipsMergeOfCorruptDeletes(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithPositionDeletes()
+	corrupt := tabletest.DeleteFilePaths(t, f.Load())[1]
+	require.NoError(t, os.Truncate(strings.TrimPrefix(corrupt, "file://"), 10))
+	before := f.Files()
+
+	rep, err := f.Apply(maintenance.CompactOptions{RewriteDeletes: new(true)})
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Len(t, rep.Skipped, 1)
+	assert.Contains(t, rep.Skipped[0].Subject, corrupt)
+	assert.Equal(t, before, f.Files())
 }
 
 func TestCompact_MergesPositionDeletes(t *testing.T) {
