@@ -14,7 +14,8 @@ import (
 
 // Most tables declare no sort order, but their rows have one, and queries prune on it. Appended files keep the order of
 // their commits. Updates break that order, so an updated partition follows its observed order: the column that
-// sortorder.Sample.Observe finds.
+// sortorder.Sample.Observe finds. So does any partition of a table with identifier fields, because an update leaves no
+// trace if its snapshot has expired, or if it consists of a delete and an append.
 
 // compareCommits orders files as they were written.
 func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
@@ -31,10 +32,12 @@ func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
 	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.Path(), b.Path()))
 }
 
-// isUpdated reports whether rows of a data file are deleted, or a writer has added it in place of other files.
-func (v *evaluator) isUpdated(e *snapshot.Entry) bool {
-	s := v.commits[e.SnapshotID]
-	return v.snapshot.HasDeletes(e) || s != nil && history.MayDeleteRows(s) && history.MayRemoveFiles(s)
+// HasUpdates reports whether rows of the data files are deleted, or a writer has added one in place of other files.
+func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
+	return slices.ContainsFunc(data, func(e *snapshot.Entry) bool {
+		s := p.files.commits[e.SnapshotID]
+		return p.Snapshot.HasDeletes(e) || s != nil && history.MayDeleteRows(s) && history.MayRemoveFiles(s)
+	})
 }
 
 // OrderNotes names the orders that the plan has observed, and gives advice where it has found none.
@@ -42,9 +45,9 @@ func (p *Plan) OrderNotes() (notes []string) {
 	for _, g := range p.Groups {
 		id, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
 		if column, found := p.files.schema.FindColumnName(id); found && g.isObserved {
-			notes = append(notes, "updated files keep the order that they had, by "+column)
+			notes = append(notes, "files keep the order that they had, by "+column)
 		} else if wasObserved {
-			notes = append(notes, "updated files show no order to keep; if queries filter on a column, make it the table's sort order")
+			notes = append(notes, "files show no order to keep; if queries filter on a column, make it the table's sort order")
 		}
 	}
 	slices.Sort(notes)
@@ -78,7 +81,7 @@ func (p *Plan) Unobserved() (partitions [][]*snapshot.Entry) {
 		}
 		_, isObserved := p.Request.Observed[scope]
 		isLarge := rewritten[scope] >= max(1, min(o.MinFileSize, max(minOrderedBytes, all.Bytes/2)))
-		if !isObserved && isLarge && slices.ContainsFunc(data, p.files.isUpdated) {
+		if !isObserved && isLarge && (len(p.files.schema.IdentifierFieldIDs) > 0 || p.HasUpdates(data)) {
 			partitions = append(partitions, oldestFirst(data))
 		}
 	}

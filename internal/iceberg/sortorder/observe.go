@@ -7,11 +7,13 @@ import (
 	"compactor/internal/parquet/rowsort"
 )
 
-// Sample describes some data files of one updated partition, for Observe.
+// Sample describes some data files of one partition, for Observe.
 type Sample struct {
 	Files []SampledFile
 	// IsKey tells for each column whether it is an identifier field or a key of equality deletes.
 	IsKey []bool
+	// SeemsAppended is true if the files show no update. A growing column then takes precedence over a key.
+	SeemsAppended bool
 }
 
 // SampledFile is a data file of a Sample.
@@ -82,7 +84,7 @@ func (s Sample) judge(c int) (preference int, overlap float64) {
 		return unordered, overlap
 	case overlap > maxOverlapping:
 		return weaklyOrderedKey, overlap
-	case s.IsKey[c]:
+	case s.IsKey[c] && !s.SeemsAppended:
 		return orderedKey, overlap
 	case rising > minInArrivalOrder*(rising+falling):
 		return growing, overlap

@@ -47,7 +47,7 @@ func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Reques
 			return p, nil
 		}
 		for partitions := range slices.Chunk(unobserved, sampledPartitions) {
-			if err := observe(ctx, tbl, s, partitions, r.Observed); err != nil {
+			if err := observe(ctx, tbl, p, partitions, r.Observed); err != nil {
 				return nil, err
 			}
 		}
@@ -55,14 +55,14 @@ func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Reques
 }
 
 // observe adds the orders of partitions to observed.
-func observe(ctx context.Context, tbl *table.Table, s *snapshot.Snapshot, partitions [][]*snapshot.Entry, observed map[string]int) error {
-	columns, isKey := sortableColumns(tbl.Schema(), s)
+func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions [][]*snapshot.Entry, observed map[string]int) error {
+	columns, isKey := sortableColumns(tbl.Schema(), p.Snapshot)
 
 	var entries []*snapshot.Entry
 	ranges := make(map[*snapshot.Entry][]rowsort.Range)
 	samples := make([]sortorder.Sample, len(partitions))
 	for i, data := range partitions {
-		samples[i] = sortorder.Sample{IsKey: isKey}
+		samples[i] = sortorder.Sample{IsKey: isKey, SeemsAppended: !p.HasUpdates(data)}
 		var total, rows float64
 		for _, e := range data {
 			total += float64(e.File.Count())

@@ -42,6 +42,14 @@ func upsertRows(f *steptest.Fixture, rows string) {
 	require.NoError(f.T, err)
 }
 
+// declareKey makes id the table's identifier field.
+func declareKey(f *steptest.Fixture) {
+	tx := f.Load().NewTransaction()
+	require.NoError(f.T, tx.UpdateSchema(true, true).SetIdentifierField([][]string{{"id"}}).Commit())
+	_, err := tx.Commit(f.T.Context())
+	require.NoError(f.T, err)
+}
+
 func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
 	const files, rowsPerFile = 12, 4000
 	for name, c := range map[string]struct {
@@ -51,6 +59,7 @@ func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
 	}{
 		"updates are sorted":   {updates: 2, sortedBy: "id"},
 		"updates, by a worker": {updates: 2, tasks: true},
+		"only a declared key":  {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -58,6 +67,9 @@ func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
 			tbl := f.CreateTable(f.Ident)
 			for i := range files {
 				tbl = tabletest.Append(t, tbl, tabletest.SequentialRows(i*5%files*rowsPerFile, rowsPerFile))
+			}
+			if c.updates == 0 {
+				declareKey(f)
 			}
 			for update := range c.updates {
 				var rows []string
@@ -121,7 +133,13 @@ func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
 	for name, c := range map[string]struct {
 		version   string
 		hasDelete bool
-	}{"version 1": {"1", false}, "version 2": {"2", false}, "after a delete": {"2", true}} {
+		hasKey    bool
+	}{
+		"version 1":      {version: "1"},
+		"version 2":      {version: "2"},
+		"after a delete": {version: "2", hasDelete: true},
+		"with a key":     {version: "2", hasKey: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := steptest.New(t, steptest.Options{})
@@ -139,6 +157,9 @@ func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
 				require.NoError(t, tx.AddDataFiles(t.Context(), files, nil))
 				_, err := tx.Commit(t.Context())
 				require.NoError(t, err)
+			}
+			if c.hasKey {
+				declareKey(f)
 			}
 			if c.hasDelete {
 				f.DeleteByPosition(15)
