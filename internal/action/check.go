@@ -17,6 +17,7 @@ import (
 	"compactor/internal/redact"
 	"compactor/internal/report"
 	"compactor/internal/runner"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
 )
@@ -92,11 +93,11 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
-	ctx = r.WithLocations(ctx, ident)
+	ctx = r.TableContext(ctx, ident)
 	o.Memory = r.Budget.Memory - runner.BaseMemory
 	o.Progress = task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }
-	tbl, err := o.Reload(ctx)
+	tbl, err := o.Reload(store.WithReadLimit(ctx, r.Budget.Memory/store.MetadataExpansion))
 	if errors.Is(err, table.ErrInvalidMetadata) {
 		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
 	}

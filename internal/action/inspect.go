@@ -149,7 +149,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
 	defer task.Done()
 
-	ctx = tgt.Runner.WithLocations(ctx, tgt.Table.Identifier())
+	ctx = tgt.Runner.TableContext(ctx, tgt.Table.Identifier())
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
 	if runner.LacksBranch(err) {
 		return inspect.Health{}, err

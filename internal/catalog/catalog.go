@@ -98,7 +98,7 @@ func (c *Catalog) Close() error {
 // LoadTable loads a table's current metadata after asking the catalog for its version. The table commits
 // through CommitTable. For a missing table, the error wraps iceberg-go's ErrNoSuchTable and suggests
 // similar names. If ctx is done, LoadTable promptly returns its cause. It is safe to retry.
-// [WithReadLimit] limits the size of the metadata for every type of catalog.
+// [store.WithReadLimit] limits the size of the metadata for every type of catalog.
 func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
 	loaded, err := c.loadWithTimeout(ctx, ident)
 	if err != nil {

@@ -248,9 +248,16 @@ func (k *key) property(props map[string]string) (name, raw string, ok bool) {
 	return "", "", false
 }
 
+// maxPropertyBytes bounds the time and the stack that parsing a table property takes.
+const maxPropertyBytes = 8 << 10
+
 // assignProperty stores a property in p if its value is valid. Iceberg's own properties have no limits in
 // Iceberg Java, so a positive value outside the key's range is valid too.
 func (k *key) assignProperty(p *Policy, name, raw string) error {
+	if len(raw) > maxPropertyBytes {
+		return fmt.Errorf("the value has %d bytes; the limit is %d", len(raw), maxPropertyBytes)
+	}
+
 	isIcebergs := name != propertyName(k.name)
 	if isIcebergs && k.unit == "ms" {
 		n, err := strconv.ParseInt(strings.TrimSpace(raw), 10, 64)

@@ -67,13 +67,15 @@ func (r Record) Read(ctx context.Context, value any) error {
 
 // ReadDated is like Read, and also returns the result of ModTime without another request.
 func (r Record) ReadDated(ctx context.Context, value any) (time.Time, error) {
-	data, modTime, err := r.files.WithContext(ctx).WithReadLimit(maxBytes).ReadDated(r.path)
+	data, modTime, err := r.files.WithContext(store.WithReadLimit(ctx, maxBytes)).ReadDated(r.path)
 	switch {
 	case store.MayBeAbsent(err) || store.IsUnsigned(err) || errors.Is(err, syscall.ENOTDIR):
 		return modTime, nil
 	case err == nil:
 		err = json.Unmarshal(data, value)
-	case !errors.Is(err, store.ErrReadLimit) && !errors.Is(err, fs.ErrInvalid):
+	case errors.Is(err, store.ErrReadLimit):
+		err = store.ErrReadLimit // More memory would not help.
+	case !errors.Is(err, fs.ErrInvalid):
 		return modTime, fmt.Errorf("read record: %w", err)
 	}
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
@@ -24,7 +23,6 @@ const (
 	maxConcurrentPrechecks = parallel.Requests / 2
 	minPrecheckMemory      = 32 << 20
 
-	metadataExpansion     = 8 // memory per byte of table metadata
 	manifestExpansion     = 4 // memory per byte of a manifest
 	precheckBytesPerEntry = 1 << 10
 )
@@ -39,7 +37,7 @@ func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
 // LoadForPrecheck is like Load, but fails with store.ErrReadLimit if the table metadata is too large
 // for a precheck with the given memory.
 func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, memory int64) (Target, error) {
-	return r.Load(catalog.WithReadLimit(ctx, memory/2/metadataExpansion), ident)
+	return r.loadVersion(ctx, ident, "", memory)
 }
 
 // ManifestsFit reports whether a precheck with the given memory can read the table's manifests. It
@@ -116,7 +114,7 @@ func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory i
 	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
-	ctx = t.Runner.WithLocations(ctx, t.Table.Identifier())
+	ctx = t.Runner.TableContext(ctx, t.Table.Identifier())
 	t.hint = new(hint)
 	out := result.Table{Table: t.Name}
 	for _, st := range j.Steps {

@@ -34,7 +34,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		errs = append(errs, err)
 	}
 
-	ctx = r.WithLocations(ctx, ident)
+	ctx = r.TableContext(ctx, ident)
 	var tgt, stepTarget Target
 	var tableHint hint
 	for _, st := range j.Steps {
@@ -109,7 +109,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 // Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.
 func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step, out *result.Table) (err error) {
 	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
-		*tgt, err = r.loadVersion(ctx, ident, st.MetadataLocation)
+		*tgt, err = r.loadVersion(ctx, ident, st.MetadataLocation, r.Budget.Memory)
 	}
 	if err == nil || st.RestoreMetadata == nil || st.MetadataLocation != "" {
 		return err

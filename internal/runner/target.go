@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/progress"
 	"compactor/internal/result"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 )
 
@@ -50,13 +51,14 @@ type Target struct {
 // Loader loads a table's metadata.
 type Loader func(context.Context, table.Identifier) (*table.Table, error)
 
-// Load loads a table and resolves its policy.
+// Load loads a table and resolves its policy. The error wraps store.ErrReadLimit if the budget is too small for its metadata.
 func (r *Runner) Load(ctx context.Context, ident table.Identifier) (Target, error) {
-	return r.loadVersion(ctx, ident, "")
+	return r.loadVersion(ctx, ident, "", r.Budget.Memory)
 }
 
 // loadVersion is like Load, but reads the metadata file at location unless that is empty.
-func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, location string) (t Target, err error) {
+func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, location string, memory int64) (t Target, err error) {
+	ctx = store.WithReadLimit(ctx, memory/store.MetadataExpansion)
 	t = Target{Name: tablename.String(ident), Runner: r, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, loadedAt: r.Budget.Now()}
 	if location != "" {
 		t.Table, err = r.Catalog.LoadVersion(ctx, ident, location)
@@ -71,8 +73,10 @@ func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, locati
 	return t, nil
 }
 
-// WithLocations returns a context in which a table's scope includes its expire.locations, which no property can set.
-func (r *Runner) WithLocations(ctx context.Context, ident table.Identifier) context.Context {
+// TableContext returns the context for work on a table. The table's scope includes its expire.locations, which no property
+// can set. The read limit is above that of Load, so that metadata can grow during a step.
+func (r *Runner) TableContext(ctx context.Context, ident table.Identifier) context.Context {
+	ctx = store.WithReadLimit(ctx, r.Budget.Memory/4)
 	return catalog.WithLocations(ctx, r.Config.PolicyFor(policyName(ident), nil).Expire.LocationList())
 }
 

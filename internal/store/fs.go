@@ -23,7 +23,6 @@ type FS struct {
 	transfers *semaphore.Weighted // see transfer
 
 	denyLocal bool     // see WithoutLocalFiles
-	readLimit *int64   // see WithReadLimit
 	scope     []string // see WithScope; nil permits everything
 }
 
@@ -45,16 +44,6 @@ func NewFS(ctx context.Context, backends Backends) *FS {
 func (f *FS) WithContext(ctx context.Context) *FS {
 	view := *f
 	view.ctx = ctx
-	return &view
-}
-
-// ErrReadLimit means that a document is larger than its reader allows.
-var ErrReadLimit = errors.New("the document exceeds the read limit")
-
-// WithReadLimit returns a view of f on which ReadFile fails with ErrReadLimit for more than limit bytes.
-func (f *FS) WithReadLimit(limit int64) *FS {
-	view := *f
-	view.readLimit = &limit
 	return &view
 }
 
@@ -142,7 +131,7 @@ func (f *FS) CanCopy(from, to string) error {
 	return PathError("copy", from, b.CanCopy(f.ctx, from, to))
 }
 
-// ReadFile reads a whole object. The caller owns the returned slice.
+// ReadFile reads a whole object, subject to [WithReadLimit]. The caller owns the returned slice.
 func (f *FS) ReadFile(name string) ([]byte, error) {
 	data, _, err := f.ReadDated(name)
 	return data, err
@@ -160,8 +149,8 @@ func (f *FS) ReadDated(name string) (data []byte, modTime time.Time, err error) 
 	if err != nil {
 		return nil, modTime, PathError("stat", name, err)
 	}
-	if f.readLimit != nil && info.Size() > *f.readLimit {
-		return nil, modTime, PathError("read", name, ErrReadLimit)
+	if info.Size() > ReadLimit(f.ctx) {
+		return nil, modTime, PathError("read", name, readLimitError(info.Size()))
 	}
 
 	if w, ok := file.(interface{ TakeCachedContent() ([]byte, bool) }); ok {

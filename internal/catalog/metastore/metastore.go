@@ -118,7 +118,7 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 	return table.New(ident, v.Metadata, v.Location, nil, nil), store.Config{"": t.properties}, nil
 }
 
-// readVersion parses the metadata file at location, subject to catalog.WithReadLimit.
+// readVersion parses the metadata file at location, subject to store.WithReadLimit.
 func (t *Tables) readVersion(ctx context.Context, location string) (catalog.Version, error) {
 	if v, found := t.versions.Get(location); found {
 		return v, nil
@@ -126,16 +126,8 @@ func (t *Tables) readVersion(ctx context.Context, location string) (catalog.Vers
 	if err := backends.CheckScheme(location); err != nil {
 		return catalog.Version{}, err
 	}
-	files := t.Files(ctx, location)
-	if limit, ok := catalog.ReadLimit(ctx); ok {
-		if metadatafile.MayBeCompressed(location) {
-			const assumedCompressionRatio = 10
-			limit /= assumedCompressionRatio
-		}
-		files = files.WithReadLimit(limit)
-	}
 
-	document, err := metadatafile.Read(files, location)
+	document, err := metadatafile.Read(t.Files(ctx, location), location)
 	if err != nil {
 		return catalog.Version{}, err
 	}

@@ -1,30 +1,13 @@
 package rest
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 
-	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
-	"compactor/internal/store"
 )
-
-// readWithinLimit reads a response body, subject to [catalog.WithReadLimit].
-func readWithinLimit(ctx context.Context, body io.Reader) ([]byte, error) {
-	limit, limited := catalog.ReadLimit(ctx)
-	if limited {
-		body = io.LimitReader(body, limit+1)
-	}
-
-	data, err := io.ReadAll(body)
-	if limited && int64(len(data)) > limit {
-		return nil, store.ErrReadLimit
-	}
-	return data, err //nolint:wrapcheck // The caller adds the context.
-}
 
 // rewriteConfig removes snapshot-loading-mode from the overrides in a /v1/config response, where it
 // would take precedence over the client's setting. It also records any uri override.

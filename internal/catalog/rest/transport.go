@@ -161,7 +161,7 @@ func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
 
 // bufferResponse reads a response, and prepares any table metadata in it for iceberg-go's parser.
 func bufferResponse(req *http.Request, resp *http.Response) (*http.Response, error) {
-	body, err := readWithinLimit(req.Context(), resp.Body)
+	body, err := store.ReadAll(resp.Body, store.ReadLimit(req.Context()))
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read response: %w", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"compactor/internal/avrofile"
+	"compactor/internal/store"
 )
 
 // iceberg-go rejects or misreads manifests that Iceberg Java accepts and that DuckDB and ClickHouse
@@ -33,7 +34,7 @@ func (r Reader) readList(path string) ([]iceberg.ManifestFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open: %w", err)
 	}
-	raw, err := io.ReadAll(file)
+	raw, err := store.ReadAll(file, store.ReadLimitOf(r.Storage))
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("read: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/avrofile"
+	"compactor/internal/store"
 	"compactor/internal/tablepath"
 )
 
@@ -134,7 +135,7 @@ func (e readError) Unwrap() error { return e.error }
 
 func (e readError) Is(target error) bool {
 	_, fromStorage := errors.AsType[*fs.PathError](e.error)
-	return target == ErrCorrupt && !fromStorage
+	return target == ErrCorrupt && !fromStorage && !errors.Is(e.error, store.ErrReadLimit)
 }
 
 // Lists calls visit for each manifest of each snapshot. The calls are serialized but unordered.

@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"compactor/internal/iceberg/metadatajson"
+	"compactor/internal/store"
 )
 
 // Read returns the JSON in a table's metadata file. It detects compression from the file's
@@ -30,7 +31,7 @@ func Read(storage icebergio.IO, path string) (_ []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return decompress(raw, maxMetadataBytes)
+	return decompress(raw, store.ReadLimitOf(storage))
 }
 
 // Load reads and parses a metadata file.
@@ -56,11 +57,11 @@ func readFile(storage icebergio.IO, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err //nolint:wrapcheck // The caller names the file.
 	}
-	raw, err := io.ReadAll(file)
+	raw, err := store.ReadAll(file, store.ReadLimitOf(storage))
 	return raw, errors.Join(err, file.Close())
 }
 
-// maxMetadataBytes limits the decompressed size of a metadata file.
+// maxMetadataBytes limits the decompressed size of a metadata file that is read as a stream.
 const maxMetadataBytes = 256 << 20
 
 // decompress decodes gzip or zstd data and returns any other data unchanged. It fails if the
@@ -73,13 +74,13 @@ func decompress(raw []byte, limit int64) ([]byte, error) {
 	var plain []byte
 	zr, err := newDecompressor(bytes.NewReader(raw))
 	if err == nil {
-		plain, err = io.ReadAll(io.LimitReader(zr, limit+1))
+		plain, err = store.ReadAll(zr, limit)
 		err = errors.Join(err, zr.Close())
 	}
 
 	switch {
-	case int64(len(plain)) > limit:
-		return nil, fmt.Errorf("more than %d MiB after decompression", limit>>20)
+	case errors.Is(err, store.ErrReadLimit):
+		return nil, fmt.Errorf("after decompression, %w", err)
 	case err != nil:
 		return raw, nil //nolint:nilerr // It is not compressed.
 	}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	icebergio "github.com/apache/iceberg-go/io"
+
+	"compactor/internal/textfmt"
+)
+
+// MetadataExpansion is the memory that a step needs for each byte of table metadata. It holds several parsed versions
+// while it commits. No other document expands as much.
+const MetadataExpansion = 16
+
+const (
+	defaultReadLimit = 256 << 20
+	// maxCountedBytes ends the measurement of an endless document.
+	maxCountedBytes = 1 << 30
+)
+
+// ErrReadLimit means that a document is larger than its reader allows.
+var ErrReadLimit = errors.New("too large to read into memory")
+
+func readLimitError(size int64) error {
+	return fmt.Errorf("%s is %w; it needs --memory %dMiB for each table of --parallel",
+		textfmt.Bytes(size), ErrReadLimit, (size>>20+1)*MetadataExpansion)
+}
+
+type readLimitKey struct{}
+
+// WithReadLimit returns a context in which reading a whole file or catalog response of more than limit bytes fails with
+// ErrReadLimit. The limit travels in the context because nothing else passes through iceberg-go's REST client.
+func WithReadLimit(ctx context.Context, limit int64) context.Context {
+	return context.WithValue(ctx, readLimitKey{}, limit)
+}
+
+// ReadLimit returns the limit that WithReadLimit has set, or else 256 MiB.
+func ReadLimit(ctx context.Context) int64 {
+	if limit, ok := ctx.Value(readLimitKey{}).(int64); ok {
+		return limit
+	}
+	return defaultReadLimit
+}
+
+// ReadLimitOf returns the ReadLimit of an FS, or the default for other storage.
+func ReadLimitOf(storage icebergio.IO) int64 {
+	if f, ok := storage.(*FS); ok {
+		return ReadLimit(f.ctx)
+	}
+	return defaultReadLimit
+}
+
+// ReadAll is like io.ReadAll, but fails with ErrReadLimit for more than limit bytes. It then counts the remaining bytes,
+// so that the error can name the memory that they need.
+func ReadAll(r io.Reader, limit int64) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, limit+1))
+	if int64(len(data)) <= limit {
+		return data, err //nolint:wrapcheck // The caller names the document.
+	}
+	rest, _ := io.CopyN(io.Discard, r, maxCountedBytes) // After an error, the size is a lower bound.
+	return nil, readLimitError(limit + 1 + rest)
+}
