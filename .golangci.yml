@@ -233,7 +233,7 @@ linters:
           allow: [
             compactor/internal/audit, compactor/internal/avrofile, compactor/internal/iceberg,
             compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
-            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename,
+            compactor/internal/scalar, compactor/internal/store$, compactor/internal/tableio, compactor/internal/tablename,
             compactor/internal/tablepath, compactor/internal/textfmt]
           deny: *module
         tableio:
@@ -246,7 +246,7 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/avrofile, compactor/internal/backoff, compactor/internal/parallel,
-            compactor/internal/redact, compactor/internal/store]
+            compactor/internal/redact, compactor/internal/store, compactor/internal/textfmt]
           deny: *module
         parquet:
           files: ["**/internal/parquet/**", "!$test"]

@@ -31,6 +31,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	before := tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, f.create(), 40, 10))
 	f.ident = second
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 1)
+	f.leaveUnfinished()
 	f.ident = first
 
 	var clockOffset atomic.Int64
@@ -50,7 +51,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 
 	doc := r.multiTableReport(t)
 	require.Len(t, doc.Tables, 2)
-	require.Equal(t, f.name(), doc.Tables[0].Table, "the table with the higher benefit goes first")
+	require.Equal(t, f.name(), doc.Tables[0].Table)
 	compact := doc.Tables[0].Steps[0]
 	require.Len(t, doc.Tables[0].Steps, 1, "no further step begins")
 	require.Equal(t, "done", compact.Status)
@@ -68,8 +69,7 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	require.True(t, f.isClaimFree())
 }
 
-// If --max-duration interrupts the wait for a claim, the table is deferred. This is not a claim
-// timeout.
+// A table is locked if its claim stays held for a quarter of --max-duration. After a shorter wait, it is deferred.
 func TestMaxDuration_InterruptsClaimWait(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
@@ -77,15 +77,27 @@ func TestMaxDuration_InterruptsClaimWait(t *testing.T) {
 	held, err := f.openClaimer().Acquire(t.Context(), f.claimKey(), claim.AcquireOptions{})
 	require.NoError(t, err)
 
-	start := time.Now()
-	f.now = func() time.Time { return start } // Freeze the clock so that the wait gets the full second.
-	r := f.compact("--max-duration", "1s")
-	require.NoError(t, held.Release(t.Context()))
+	for _, c := range []struct {
+		duration time.Duration
+		code     int
+		status   string
+	}{{2 * time.Second, 10, "held"}, {time.Hour, 0, "deferred"}} {
+		// The clock stops one second before the deadline.
+		var clockOffset atomic.Int64
+		start := time.Now()
+		f.now = func() time.Time { return start.Add(time.Duration(clockOffset.Load())) }
+		f.s3.ClearRules()
+		f.s3.Handle(testenv.Rule{
+			Match:  func(*http.Request) bool { return true },
+			Before: func(*http.Request) { clockOffset.Store(int64(c.duration - time.Second)) },
+		})
 
-	require.Equal(t, 0, r.code, r.stderr)
-	step := r.step(t)
-	require.Equal(t, "deferred", step.Status)
-	require.Contains(t, step.Reason, "writer@test")
+		r := f.compact("--max-duration", c.duration.String())
+		require.Equal(t, c.code, r.code, r.stderr)
+		require.Equal(t, c.status, r.step(t).Status)
+		require.Contains(t, r.step(t).Reason, "writer@test")
+	}
+	require.NoError(t, held.Release(t.Context()))
 	require.Zero(t, f.commitCount())
 }
 

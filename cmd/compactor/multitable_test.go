@@ -177,12 +177,6 @@ func testMultiTableRun(t *testing.T, tables int) {
 		}
 	}
 
-	position := map[string]int{}
-	for i, tr := range doc.Tables {
-		position[tr.Table] = i
-	}
-	require.Less(t, position[f.nameOf(0)], position[f.nameOf(tables-1)], "the table that saves as many files with fewer bytes comes first")
-
 	release()
 	r, doc = run()
 	require.Equal(t, 1, r.code, r.stderr)

@@ -61,11 +61,11 @@ func Check(ctx context.Context, r *runner.Runner, tables runner.Tables, o check.
 	for _, failure := range selection.Failures {
 		fail(failure.Name, failure.Err)
 	}
-	r.Progress.SetTables(0, len(selection.Chosen))
+	r.Progress.SetTables(len(selection.Chosen))
 	for _, ident := range selection.Chosen {
 		r.Progress.NextTable()
 		switch rep, err := checkTable(ctx, r, ident, o); {
-		case r.WasDropped(ctx, selection, ident, err):
+		case !selection.IsNamed(ident) && r.WasDropped(ctx, ident, err):
 		case !selection.IsNamed(ident) && checkLimitation(rep, err) != "":
 			doc.Unsupported++
 			r.Log.Info().Str("table", tablename.String(ident)).Str("limitation", string(checkLimitation(rep, err))).Msg("table cannot be checked")

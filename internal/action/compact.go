@@ -41,7 +41,6 @@ func Compact(request CompactRequest) runner.Step {
 		Name:          result.StepCompact,
 		Enabled:       func(p *config.Policy) *bool { return &p.Compact.Enabled },
 		FollowsBranch: true,
-		TakesTurns:    true,
 		Distributed:   request.isDistributed(),
 		Run:           request.run,
 	}
@@ -58,9 +57,6 @@ func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.
 	}
 
 	t.IgnoreDeadline = req.isDistributed()
-	if req.RewriteAll || t.Policy.Compact.MaxFilesToRewrite > 0 || t.Runner.Config.Claim.MaxRounds > 0 {
-		t = t.WithoutTurn() // A resumed compaction would repeat its work or exceed these limits.
-	}
 	o, endProgress := req.options(t)
 	defer endProgress()
 

@@ -113,10 +113,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 	healths := make([]inspect.Health, len(idents))
 	errs := make([]error, len(idents))
 	done := make([]bool, len(idents))
+	i.runner.Progress.SetTables(len(idents))
 	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
-		i.runner.Progress.SetTables(0, len(idents))
 		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
-			i.runner.Progress.NextTable()
 			tgt, err := i.runner.LoadForPrecheck(ctx, ident, memory)
 			if err != nil {
 				errs[n] = err
@@ -128,6 +127,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 				orphans := healths[n].Orphans
 				done[n] = orphans == nil || orphans.Reason == "" || orphans.Limitation != ""
 			}
+			if done[n] {
+				i.runner.Progress.NextTable()
+			}
 		})
 	}
 
@@ -135,7 +137,7 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 		if done[n] || ctx.Err() != nil {
 			continue
 		}
-		i.runner.Progress.SetTables(n+1, len(idents))
+		i.runner.Progress.NextTable()
 		var tgt runner.Target
 		if tgt, errs[n] = i.runner.Load(ctx, ident); errs[n] == nil {
 			healths[n], errs[n] = i.inspectTable(ctx, tgt, i.runner.Budget.Memory)

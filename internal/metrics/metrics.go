@@ -8,6 +8,7 @@ package metrics
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -133,16 +134,12 @@ func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
 // deferredAllWork reports whether a run deferred work without having done any.
 func deferredAllWork(rep result.Run) bool {
-	deferred := false
-	for _, t := range rep.Tables {
-		deferred = deferred || t.Status == outcome.Deferred
-		for _, s := range t.Steps {
-			if s.Status == outcome.Done {
-				return false
-			}
-		}
-	}
-	return deferred
+	isDeferred := func(t result.Table) bool { return t.Status == outcome.Deferred }
+	return slices.ContainsFunc(rep.Tables, isDeferred) && !slices.ContainsFunc(rep.Tables, didWork)
+}
+
+func didWork(t result.Table) bool {
+	return slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Status == outcome.Done })
 }
 
 // collect computes the metrics of a report.
@@ -177,7 +174,9 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 	exitCodes := map[string]float64{}
 	for _, t := range rep.Tables {
 		c.gauges["compactor_tables"].WithLabelValues(string(t.Status)).Inc()
-		if t.Status != outcome.Deferred || len(t.Steps) > 0 {
+
+		// A table that the run had no time for keeps its last exit code, or its alert would start over.
+		if t.Status != outcome.Deferred || didWork(t) {
 			exitCodes[t.Table] = float64(t.ExitCode)
 		}
 		for _, s := range t.Steps {

@@ -241,6 +241,9 @@ func TestPushgateway_DropsStaleSeries(t *testing.T) {
 	rep.Tables = []result.Table{{Table: "a.bad", Status: outcome.Deferred}}
 	require.NoError(t, Publish(t.Context(), target, rep, nil), "a run that did not reach the table")
 	require.Contains(t, scrape(), "a.bad")
+	rep.Tables[0].Steps = []result.Step{{Step: result.StepCompact, Status: outcome.Deferred}}
+	require.NoError(t, Publish(t.Context(), target, rep, nil), "a run that had no time to wait for the claim")
+	require.Contains(t, scrape(), "a.bad")
 
 	require.NoError(t, Publish(t.Context(), Target{Pushgateway: gateway, Job: "other"}, result.Run{}, nil))
 	require.Equal(t, 1, strings.Count(scrape(), "a.bad"), "jobs are separate")

@@ -149,4 +149,4 @@ func Compare(a, b Status) int {
 func IsTerminal(err error) bool { return Compare(Of(err).Status, Stopped) < 0 }
 
 // EndsTable reports whether err rules out further steps on the table.
-func EndsTable(err error) bool { return Compare(Of(err).Status, Stopped) <= 0 }
+func EndsTable(err error) bool { return Compare(Of(err).Status, Held) <= 0 }

@@ -34,7 +34,7 @@ func TestOf_ClassifiesErrors(t *testing.T) {
 		{io.EOF, Failed, 1, false},
 		{Usagef("bad flag: %w", ErrSkipped), Failed, 2, false},
 		{fmt.Errorf("round 1: %w", ErrPartial), Partial, 3, false},
-		{ErrClaimHeld, Held, 10, false},
+		{ErrClaimHeld, Held, 10, true},
 		{WithClass(ErrStopped, Signal(syscall.SIGINT), ErrPartial), Stopped, 130, true},
 		{WithClass(ErrStopped, Signal(syscall.SIGTERM), ErrAmbiguous), Ambiguous, 5, true},
 	} {

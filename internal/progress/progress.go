@@ -102,12 +102,12 @@ func (s *Sink) refresh(now time.Time) {
 	}
 }
 
-// SetTables starts a pass over total tables, of which done need no work. It does nothing on a nil Sink.
-func (s *Sink) SetTables(done, total int) {
+// SetTables starts counting up to total tables. It does nothing on a nil Sink.
+func (s *Sink) SetTables(total int) {
 	if s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.table = done
+		s.table = 0
 		s.tables = total
 	}
 }

@@ -43,8 +43,10 @@ func eventually(t *testing.T, description string, condition func() bool) {
 func TestProgress_LogsPeriodically(t *testing.T) {
 	var buf syncBuffer
 	s := New(Options{Log: zerolog.New(&buf), LogInterval: time.Millisecond})
-	s.SetTables(2, 15)
-	s.NextTable()
+	s.SetTables(15)
+	for range 3 {
+		s.NextTable()
+	}
 	s.AddTraffic(3<<20, 20)
 	task := s.Start("rewrite", 100)
 	task.Set(40)
@@ -122,7 +124,10 @@ func TestRender_FitsTerminal(t *testing.T) {
 	for _, columns := range []int{1, 10, 20, 40, 79, 200} {
 		for _, rows := range []int{1, 2, 5, 50} {
 			s := New(Options{Terminal: &syncBuffer{}, LogInterval: time.Hour})
-			s.SetTables(3, 15)
+			s.SetTables(15)
+			for range 3 {
+				s.NextTable()
+			}
 			s.Start("sales.a_table_with_a_name_that_is_longer_than_most group-0001", 5<<30).Set(1 << 30)
 			s.Start("日本語.テーブル group-0002", 5<<30).Set(1 << 20)
 			s.StartPhase("sales.orders expire", "planning").SetFiles("deleting", 1200, 400000)

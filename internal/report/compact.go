@@ -183,11 +183,3 @@ func describeWorkLeft(w result.WorkLeft) string {
 	}
 	return strings.Join(parts, ", ")
 }
-
-// ResumedAfter returns the start of the reason of a compaction that continues an earlier one.
-func ResumedAfter(earlier result.Step) string {
-	if commits, _ := earlier.Committed(); commits > 0 {
-		return "resumed after " + textfmt.Count(commits, "commit") + ": "
-	}
-	return ""
-}

@@ -19,7 +19,7 @@ func notStartedReason(code result.Code) string {
 	case result.StepDisabled:
 		return "disabled by the policy"
 	case result.TableDropped:
-		return "the table was dropped during the run"
+		return "the table was dropped or replaced during the run"
 	default:
 		return ""
 	}

@@ -110,51 +110,6 @@ func (s Step) SkipLimitation() outcome.Limitation {
 // IsNotApplicable reports whether a limitation ruled out the whole step.
 func (s Step) IsNotApplicable() bool { return s.Status == outcome.Skipped && s.Limitation != "" }
 
-// ContinuedBy combines the report of an unfinished compaction with the report of the next compaction
-// of the same table. Completed work adds up. The outcome and the remaining work are those of next,
-// which has planned skipped and failed files again.
-func (s Step) ContinuedBy(next Step) Step {
-	// A compaction that stopped early may not have retried the groups that failed.
-	stoppedEarly := next.Status == outcome.Deferred || next.Status == outcome.Done && next.FilesLeft > 0
-	if s.Status == outcome.Partial && stoppedEarly {
-		next.Status = outcome.Partial
-		next.Skipped = s.Skipped
-		next.Failed = s.Failed
-	}
-
-	commits, groups := s.Committed()
-	if commits > 0 && slices.Contains([]outcome.Status{outcome.NothingToDo, outcome.Deferred}, next.Status) {
-		next.Status = outcome.Done
-	}
-	next.SnapshotBefore = s.SnapshotBefore
-	next.Before = s.Before
-	next.OverlapBefore = s.OverlapBefore
-
-	s.Rounds = slices.Clone(s.Rounds)
-	for _, r := range next.Rounds {
-		s.AddRound(r)
-	}
-	next.Rounds = s.Rounds
-	next.Rewritten = s.Rewritten
-	next.ClaimWait = s.ClaimWait
-	next.ClaimHold = s.ClaimHold
-	next.LongestHold = s.LongestHold
-
-	next.Groups += groups
-	next.Duration += s.Duration
-	next.DeletesAdded += s.DeletesAdded
-	next.DeletesConverted += s.DeletesConverted
-	next.DeletesRemoved += s.DeletesRemoved
-	next.ManifestsRepaired += s.ManifestsRepaired
-	next.KeptFiles = slices.Concat(s.KeptFiles, next.KeptFiles)
-	next.ConcurrentCommits = slices.Concat(s.ConcurrentCommits, next.ConcurrentCommits)
-
-	if s.Pages != nil {
-		next.AddPages(*s.Pages)
-	}
-	return next
-}
-
 // Limits are the limits that kept a step from finishing. Each is zero if it does not apply.
 type Limits struct {
 	Rounds  int // max_rounds

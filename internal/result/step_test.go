@@ -32,15 +32,3 @@ func TestStep_AddRoundCountsOnlyCommittedChanges(t *testing.T) {
 	rounds, groups := s.Committed()
 	assert.Equal(t, []int{1, 2}, []int{rounds, groups})
 }
-
-func TestStep_ContinuedByKeepsEarlierOutcome(t *testing.T) {
-	committed := []result.Round{{Committed: true, Groups: 2}}
-	failed := []planner.Skip{{Reason: "corrupt"}}
-
-	done := result.Step{Status: outcome.Done, Rounds: committed}.ContinuedBy(result.Step{Status: outcome.NothingToDo})
-	assert.Equal(t, result.Step{Status: outcome.Done, Rounds: committed, Groups: 2}, done)
-
-	partial := result.Step{Status: outcome.Partial, Failed: failed}
-	assert.Equal(t, partial, partial.ContinuedBy(result.Step{Status: outcome.Deferred}), "the failed group was not retried")
-	assert.Equal(t, result.Step{Status: outcome.Done}, partial.ContinuedBy(result.Step{Status: outcome.Done}))
-}

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,12 @@ func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Cl
 		return nil, err
 	}
 
-	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, ignoreDeadline)
+	timeout, isShort := time.Duration(t.Runner.Config.Claim.Timeout), false
+	if t.Runner.Budget.HasDeadline() && !ignoreDeadline {
+		timeout, isShort = t.claimTimeout()
+	}
+
+	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, timeout, isShort)
 	if err != nil {
 		return nil, err
 	}
@@ -32,14 +38,13 @@ func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Cl
 
 // Acquire waits for a claim outside of a step. After the configured timeout, its error wraps ErrClaimHeld.
 func (r *Runner) Acquire(ctx context.Context, key claim.Key) (HeldClaim, error) {
-	return r.acquire(ctx, key, nil, true)
+	return r.acquire(ctx, key, nil, time.Duration(r.Config.Claim.Timeout), false)
 }
 
 // acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or ErrMaxDuration
 // if --max-duration cut the wait short.
-func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, ignoreDeadline bool) (HeldClaim, error) {
+func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, timeout time.Duration, isShort bool) (HeldClaim, error) {
 	log := r.Log.With().Str("claim_key", key.String()).Logger()
-	timeout, shortened := r.claimTimeout(ignoreDeadline)
 
 	task.SetActivity("waiting for the claim")
 	log.Debug().Msg("acquiring the claim")
@@ -65,7 +70,7 @@ func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task
 
 	task.SetActivity("working")
 	switch {
-	case errors.Is(err, claim.ErrHeld) && shortened:
+	case errors.Is(err, claim.ErrHeld) && isShort:
 		err = fmt.Errorf("%w: %w", ErrMaxDuration, err)
 	case errors.Is(err, claim.ErrHeld):
 		err = fmt.Errorf("%w: %w", outcome.ErrClaimHeld, err)
@@ -99,19 +104,18 @@ func (h HeldClaim) Verify(ctx context.Context) (time.Time, error) {
 	return deadline, nil
 }
 
-// claimTimeout returns how long to wait for a claim, and whether --max-duration shortened the
-// configured timeout.
-func (r *Runner) claimTimeout(ignoreDeadline bool) (timeout time.Duration, shortened bool) {
-	timeout = time.Duration(r.Config.Claim.Timeout)
-	if !r.Budget.HasDeadline() || ignoreDeadline {
-		return timeout, false
+// claimTimeout returns how long to wait for a claim in a run with a deadline. A table counts as locked after a quarter of
+// --max-duration, so other tables need not wait longer. isShort means that too little time is left to tell.
+func (t Target) claimTimeout() (timeout time.Duration, isShort bool) {
+	budget := t.Runner.Budget
+	timeout = cmp.Or(time.Duration(t.Runner.Config.Claim.Timeout), budget.MaxDuration)
+	lockedAfter := min(timeout, budget.MaxDuration/4)
+	if t.othersWait {
+		timeout = lockedAfter
 	}
 
-	left := max(time.Millisecond, r.Budget.TimeLeft())
-	if timeout == 0 || left < timeout {
-		return left, true
-	}
-	return timeout, false
+	timeout = max(time.Millisecond, min(timeout, budget.TimeLeft()))
+	return timeout, timeout < lockedAfter
 }
 
 // ClassifyClaimError adds a class to an error of package claim, which is independent of package outcome.

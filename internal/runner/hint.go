@@ -50,8 +50,11 @@ type Recurrence struct {
 type hint struct {
 	WrittenAt time.Time           `json:"written_at"`
 	Steps     map[string]stepHint `json:"steps"`
+	Attempt   attempt             `json:"attempt,omitzero"`
 
 	isLoaded, isStored, isDirty bool
+	tracksAttempts              bool // the run has several tables
+	hasBegun                    bool // see beginAttempt
 }
 
 // stepHint describes the latest run of a step, which has left no work.

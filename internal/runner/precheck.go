@@ -2,7 +2,6 @@ package runner
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -13,7 +12,6 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
-	"compactor/internal/store"
 )
 
 // A precheck finds out whether a table is idle, which means that no step has work. It only reads metadata
@@ -72,63 +70,54 @@ func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	return err == nil && need <= memory/2
 }
 
-// precheckTables ranks the tables and completes the reports of the idle ones. It keeps no table, so work
-// always starts from a new load. It ignores errors, which recur when the table's turn comes.
+// precheckTables finds the last attempt on each table, and completes the reports of the idle ones. It keeps no table, so work
+// always starts from a new load. It ignores errors, which recur during that work.
 func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 	// At least half of --max-duration remains for the work.
 	outOfTime := func() bool { return r.Budget.HasDeadline() && r.Budget.TimeLeft() < r.Budget.MaxDuration/2 }
 
 	concurrent, memory := r.PrecheckBudget(len(runs))
-	tooLarge := make([]bool, len(runs))
-	r.Progress.SetTables(0, len(runs))
-	ForEachTable(concurrent, runs, func(i int, run *tableRun) {
-		r.Progress.NextTable()
+	ForEachTable(concurrent, shuffled(runs), func(_ int, run *tableRun) {
 		if _, disabled := r.tableDisabled(run.ident, nil); disabled || ctx.Err() != nil || outOfTime() {
 			return
 		}
+		ctx := r.TableContext(ctx, run.ident)
 		tgt, err := r.LoadForPrecheck(ctx, run.ident, memory)
 		if err != nil {
-			tooLarge[i] = errors.Is(err, store.ErrReadLimit)
 			return
 		}
 
-		run.rank(tgt)
-		if j.isLocal() {
-			run.report, run.idle = tgt.precheckIdle(ctx, run, j, memory)
+		tgt.hint = &hint{tracksAttempts: true}
+		if _, disabled := r.tableDisabled(run.ident, tgt.Table.Properties()); !disabled {
+			tgt.loadHint(ctx)
 		}
-	})
 
-	ForEachTable(r.Budget.ParallelTables, runs, func(i int, run *tableRun) {
-		if !tooLarge[i] || outOfTime() {
-			return
+		// Planning an unfinished table may be what has killed the last run.
+		if run.last = tgt.hint.Attempt; run.last.State == finished && j.isLocal() {
+			run.report, run.idle = tgt.precheckIdle(ctx, j, memory)
 		}
-		if tgt, err := r.Load(ctx, run.ident); err == nil {
-			run.rank(tgt)
+		if run.idle {
+			r.Progress.NextTable()
 		}
 	})
 }
 
 // precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
-// large for the precheck does not count as idle. The plan of a compaction replaces the run's estimated benefit.
-func (t Target) precheckIdle(ctx context.Context, run *tableRun, j Job, memory int64) (_ result.Table, idle bool) {
+// large for the precheck does not count as idle.
+func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result.Table, idle bool) {
 	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()
 
-	ctx = t.Runner.TableContext(ctx, t.Table.Identifier())
-	t.hint = new(hint)
 	out := result.Table{Table: t.Name}
 	for _, st := range j.Steps {
 		rep, idle := t.forStep(st, j).precheckStep(ctx, st, memory)
-		if rep.Step == result.StepCompact {
-			run.benefit = rep.Plan.Benefit()
-		}
 		if !idle {
 			return result.Table{}, false
 		}
 		out.Steps = append(out.Steps, rep)
 	}
 
-	t.saveHint(ctx)
+	t.endAttempt(ctx, finished)
 	t.warnAboutProperties()
 	out.Close(nil)
 	return out, true
@@ -154,6 +143,9 @@ func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ resu
 	}
 	if rep, isPostponed := t.postponed(ctx, st); isPostponed {
 		return rep, true
+	}
+	if t.IsScheduled() { // Other commands write nothing to an idle table.
+		t.beginAttempt(ctx, unfinished)
 	}
 	if t.ValidateProperties(st.Name) != nil || st.Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
 		return result.Step{}, false

@@ -1,5 +1,5 @@
 // Package runner applies steps to many tables. It selects the tables, finds the idle ones with a cheap
-// precheck, orders the others by need, divides the memory and the time among them, and applies each
+// precheck, schedules the others, divides the memory and the time among them, and applies each
 // table's policy. It knows a step only as a [Step], which package action builds.
 package runner
 
@@ -126,8 +126,6 @@ type Step struct {
 	RestoreMetadata func(ctx context.Context, r *Runner, ident table.Identifier, loadErr error) (result.Step, error)
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
-	// TakesTurns is true if the step can stop between rounds and be resumed. It must be the job's first.
-	TakesTurns bool
 	// Distributed is true if other processes take part, so that an idle table cannot be left out.
 	Distributed bool
 	Precheck    Precheck
@@ -146,7 +144,6 @@ type Job struct {
 	Explicit bool
 
 	selection Selection
-	resumed   bool // the job continues a step that takes turns
 }
 
 // isLocal reports whether no other process takes part in the job.
@@ -191,7 +188,7 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	}
 	r.warnUnmatchedGlobs(j.selection)
 
-	tables, errs := r.runTables(ctx, j.selection.Chosen, j)
+	tables, errs := r.runTables(ctx, j)
 	for _, f := range j.selection.Failures {
 		err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.Err))
 		namespace := result.Table{Table: f.Name, Steps: []result.Step{}, Error: err.Error()}
@@ -221,48 +218,39 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 
 // tableRun is the state of one table in a run.
 type tableRun struct {
-	ident         table.Identifier
-	benefit       float64   // see result.Plan.Benefit
-	lastCompacted time.Time // zero if compactor has never compacted the table
+	ident table.Identifier
+	last  attempt // zero if the precheck did not get as far as the hint
+	idle  bool    // see precheckTables
 
-	idle   bool // see precheckTables
-	turn   turn // the latest turn
 	report result.Table
 	errs   []error // one for each step that ran, then any error of the table itself
 }
 
-// runTables runs a job on the tables. It returns one report and one error per table, neediest first.
-func (r *Runner) runTables(ctx context.Context, idents []table.Identifier, j Job) (reports []result.Table, errs []error) {
-	runs := make([]*tableRun, len(idents))
-	for i, ident := range idents {
+// runTables runs a job. It returns one report and one error per table, in the order of the selection.
+func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, errs []error) {
+	runs := make([]*tableRun, len(j.selection.Chosen))
+	for i, ident := range j.selection.Chosen {
 		runs[i] = &tableRun{ident: ident}
 	}
 
 	r.Budget.Divide(len(runs), r.Log)
+	r.Progress.SetTables(len(runs))
 	if len(runs) > 1 {
 		r.precheckTables(ctx, runs, j)
-		slices.SortStableFunc(runs, func(a, b *tableRun) int { return cmp.Compare(b.benefit, a.benefit) }) // Largest first.
 	}
 
-	queue := slices.DeleteFunc(slices.Clone(runs), func(run *tableRun) bool { return run.idle })
+	queue := schedule(runs, r.Started)
 	if idle := len(runs) - len(queue); idle > 0 {
 		r.Log.Info().Int("idle", idle).Int("tables", len(runs)).Msg("tables checked")
 	}
-	if r.Budget.HasDeadline() {
-		queue = fairOrder(queue)
-	}
-
-	r.Progress.SetTables(len(runs)-len(queue), len(runs))
 	ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
 		r.Progress.NextTable()
-		run.turn = r.nextTurn(len(queue)-i, len(j.Steps) > 1)
-		run.report, run.errs = r.runTable(ctx, run.ident, j, &run.turn)
+		run.report, run.errs = r.runTable(ctx, run.ident, j, len(queue)-i > r.Budget.ParallelTables)
 		if len(runs) > 1 && !run.report.FoundNoWork() {
 			r.Log.Info().Str("table", run.report.Table).Str("status", string(run.report.Status)).
 				Int("exit_code", run.report.ExitCode).Int("tables", len(runs)).Msg("table ended")
 		}
 	})
-	r.resumeCompactions(ctx, queue, j)
 
 	reports = make([]result.Table, len(runs))
 	errs = make([]error, len(runs))

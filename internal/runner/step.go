@@ -68,12 +68,17 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 	}
 	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
 	defer t.Task.Done()
+	t.beginAttempt(ctx, running)
 
 	err := t.ValidateProperties(st.Name)
 	var rep result.Step
 	if err == nil {
 		started := time.Now()
-		rep, err = t.RunIfApplicable(ctx, st)
+		if rep, err = t.RunIfApplicable(ctx, st); t.wasDroppedDuringStep(ctx, err) {
+			dropped := notStarted(st, result.TableDropped)
+			dropped.KeptFiles = rep.KeptFiles
+			return dropped, nil
+		}
 		t.remember(ctx, st, started, rep, err)
 	}
 	if err != nil && rep.Step == "" {
@@ -95,6 +100,19 @@ func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
 	}
 	log.WithLevel(level).Str("reason", rep.Reason).Msg("step finished")
 	return rep, nil
+}
+
+// wasDroppedDuringStep reports whether a step's error is moot, because the table was dropped or created again. A
+// table that the command names must still exist.
+func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
+	if stepErr == nil || errors.Is(stepErr, outcome.ErrIntegrity) || t.named && t.explicit {
+		return false
+	}
+	current, err := t.Runner.Catalog.LoadTable(ctx, t.Table.Identifier())
+	if err != nil {
+		return !t.named && t.Runner.WasDropped(ctx, t.Table.Identifier(), err)
+	}
+	return catalog.IdentityOf(t.Table).Verify(current) != nil
 }
 
 // RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is

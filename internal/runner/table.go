@@ -24,9 +24,9 @@ import (
 // is used only for planning: every step loads it again before it commits or deletes files.
 const maxTableAge = 30 * time.Second
 
-// runTable runs the steps on one table and returns their errors. It stops after a conflict,
-// an ambiguous commit, a lost claim, an integrity failure, a panic, a signal or an object store failure.
-func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, current *turn) (result.Table, []error) {
+// runTable runs the steps on one table and returns their errors. It stops after a conflict, an ambiguous commit, a held
+// or lost claim, an integrity failure, a panic, a signal or an object store failure.
+func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, othersWait bool) (result.Table, []error) {
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
 	fail := func(err error) {
@@ -36,10 +36,10 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 
 	ctx = r.TableContext(ctx, ident)
 	var tgt, stepTarget Target
-	var tableHint hint
-	for _, st := range j.Steps {
+	tableHint := hint{tracksAttempts: len(j.selection.Chosen) > 1}
+	for i, st := range j.Steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
-			fail(j.notStartedError(ctx, out.Table))
+			fail(fmt.Errorf("%s was not started: %w", out.Table, context.Cause(ctx)))
 			break
 		}
 		if r.Budget.CheckDeadline() != nil {
@@ -52,7 +52,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 
 		err := r.refresh(ctx, &tgt, ident, st, &out)
-		if r.WasDropped(ctx, j.selection, ident, err) {
+		if !j.selection.IsNamed(ident) && r.WasDropped(ctx, ident, err) {
 			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
 			break
 		}
@@ -65,7 +65,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			break
 		}
 
-		if len(out.Steps) == 0 && !j.resumed {
+		if len(out.Steps) == 0 {
 			tgt.warnAboutProperties()
 		}
 		stepTarget = tgt.forStep(st, j)
@@ -76,8 +76,9 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 			errs = append(errs, nil)
 			continue
 		}
-		if st.TakesTurns && j.isLocal() {
-			stepTarget.turn = current
+		stepTarget.othersWait = othersWait
+		if r.Budget.HasDeadline() && (othersWait || i+1 < len(j.Steps)) {
+			stepTarget.reserve = r.Budget.TimeLeft() / 10
 		}
 
 		rep, err := stepTarget.runStep(ctx, st)
@@ -87,7 +88,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 		out.Steps = append(out.Steps, rep)
 		errs = append(errs, err)
-		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) {
+		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || isDropped(rep) {
 			break
 		}
 		if store.IsStoreWideError(err) {
@@ -99,11 +100,20 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, cu
 		}
 	}
 
-	stepTarget.saveHint(ctx)
 	out.Cause = soleCause(errs)
 	out.Close(outcome.MostSevere(errs...))
+
+	switch {
+	case slices.ContainsFunc(out.Steps, isDropped): // Its location may have been purged.
+	case out.ExitCode != 0 || out.Status == outcome.Deferred || slices.ContainsFunc(out.Steps, func(s result.Step) bool { return s.WasDeferred }):
+		stepTarget.endAttempt(ctx, unfinished)
+	default:
+		stepTarget.endAttempt(ctx, finished)
+	}
 	return out, errs
 }
+
+func isDropped(s result.Step) bool { return s.Code == result.TableDropped }
 
 // refresh loads the table into tgt, unless the previous step has passed on a recent one. It adds the result of
 // Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.
@@ -130,18 +140,9 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 
 var errNotRestored = errors.New("the table can be checked once its metadata file is restored")
 
-// notStartedError returns the error of a table whose turn came after ctx had ended.
-func (j Job) notStartedError(ctx context.Context, name string) error {
-	verb := "started"
-	if j.resumed {
-		verb = "resumed"
-	}
-	return fmt.Errorf("%s was not %s: %w", name, verb, context.Cause(ctx))
-}
-
-// WasDropped reports whether loadErr means only that a table was dropped after a glob had selected it.
-func (r *Runner) WasDropped(ctx context.Context, s Selection, ident table.Identifier, loadErr error) bool {
-	if !errors.Is(loadErr, icebergcatalog.ErrNoSuchTable) || s.IsNamed(ident) {
+// WasDropped reports whether loadErr means only that a table was dropped: the catalog does not list it either.
+func (r *Runner) WasDropped(ctx context.Context, ident table.Identifier, loadErr error) bool {
+	if !errors.Is(loadErr, icebergcatalog.ErrNoSuchTable) {
 		return false
 	}
 

@@ -45,7 +45,9 @@ type Target struct {
 	explicit bool  // the command names the step; see Job.Explicit
 	named    bool  // the command names the table, rather than a glob or --all
 	hint     *hint // nil outside of a job
-	turn     *turn // nil unless the step can be resumed
+
+	othersWait bool          // another table cannot start before this one ends
+	reserve    time.Duration // of the run's time, for the steps and tables that follow
 }
 
 // Loader loads a table's metadata.

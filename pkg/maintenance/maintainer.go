@@ -188,7 +188,6 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 		if st.Config, err = m.template.Config.WithOptions(step); err != nil {
 			return Report{}, outcome.Mark(ErrInvalid, err)
 		}
-		st.TakesTurns = st.TakesTurns && len(job.Steps) == 0
 		job.Steps = append(job.Steps, st)
 	}
 	return m.run(ctx, job)
