@@ -22,15 +22,15 @@ config: {}
 # (see docs/reference/configuration.md). Set to "" to use no Secret.
 existingSecret: compactor
 
-# Each entry creates a CronJob and requires name, schedule and args. Other keys
-# override jobDefaults. Set "processes: 4" to shard the compaction of one table
-# across four pods.
+# Each entry creates a CronJob and requires schedule and args. Other keys override
+# jobDefaults. Your entries are merged with these; set a job to null to remove it.
+# Set "processes: 4" to shard the compaction of one table across four pods.
 jobs:
-  - name: hourly
+  hourly:
     schedule: "17 * * * *"
     args: [run, --all, --parallel=2, --max-duration=50m]
-  # Finds missing and corrupt files. Keep this job if you replace the list.
-  - name: check
+  # Finds missing and corrupt files.
+  check:
     schedule: "43 3 * * *"
     args: [check, --all]
 

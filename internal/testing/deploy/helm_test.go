@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -56,9 +57,9 @@ func TestChart_Defaults(t *testing.T) {
 
 	jobs := ofType[*batchv1.CronJob](all)
 	require.Len(t, jobs, 2)
-	require.Equal(t, []string{"check", "--all"}, jobs[1].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args)
-	require.Equal(t, "compactor-hourly", jobs[0].Name)
-	c := jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
+	require.Equal(t, []string{"check", "--all"}, jobs[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args)
+	require.Equal(t, "compactor-hourly", jobs[1].Name)
+	c := jobs[1].Spec.JobTemplate.Spec.Template.Spec.Containers[0]
 	require.Equal(t, "compactor:"+releaseVersion(t), c.Image)
 	require.Equal(t, "compactor", c.EnvFrom[0].SecretRef.Name)
 	require.Len(t, ofType[*networkingv1.NetworkPolicy](all), 1)
@@ -66,7 +67,7 @@ func TestChart_Defaults(t *testing.T) {
 
 // Each pod's completion index selects its shard.
 func TestChart_Shards(t *testing.T) {
-	all, err := render(t, "lake", requiredValues+`jobs: [{name: orders, schedule: "@daily", args: [compact, sales.orders], processes: 3}]`)
+	all, err := render(t, "lake", requiredValues+`jobs: {hourly: null, check: null, orders: {schedule: "@daily", args: [compact, sales.orders], processes: 3}}`)
 	require.NoError(t, err)
 
 	job := ofType[*batchv1.CronJob](all)[0]
@@ -88,14 +89,12 @@ func TestChart_Shards(t *testing.T) {
 
 func TestChart_ProcessesRequiresShardableCommand(t *testing.T) {
 	values := func(args string) string {
-		return requiredValues + "jobs: [{name: big, schedule: '@daily', processes: 2, args: [" + args + "]}]"
+		return requiredValues + "jobs: {big: {schedule: '@daily', processes: 2, args: [" + args + "]}}"
 	}
 
 	for _, args := range []string{
 		"rewrite-data-files, a.b",
-		"compact, --verify, a.b",
 		"compact, a.b, --strategy, sort, --shard-timeout=2h",
-		"--log-level, debug, --quiet, compact, a.b",
 	} {
 		_, err := render(t, "lake", values(args))
 		require.NoError(t, err, args)
@@ -107,6 +106,8 @@ func TestChart_ProcessesRequiresShardableCommand(t *testing.T) {
 		"--table, a.b":                    "requires the compact command",
 		"compact":                         "requires exactly one table",
 		"compact, a.b, a.c":               "requires exactly one table",
+		"compact, --verify, a.b":          "requires exactly one table, before any flag",
+		"--quiet, compact, a.b":           "requires the compact command",
 		"compact, --all":                  "cannot be combined with --all",
 		"compact, a.b, --shard=0/2":       "cannot be combined with --shard",
 		"compact, a.b, --spark-remote, x": "cannot be combined with --spark-remote",
@@ -131,9 +132,11 @@ podAnnotations: {team: lake}
 serviceAccount: {annotations: {azure.workload.identity/client-id: client}}
 networkPolicy: {extraEgress: [{ports: [{port: 15002}]}]}
 jobs:
-  - {name: orders, schedule: "@daily", args: [compact, a.b], processes: 2, scratch: {size: 1Ti, storageClassName: fast}}
-  - {name: "2", schedule: "@daily", args: [run, --all], scratch: {size: 50Gi}}
-  - {name: limited, schedule: "@daily", args: [run, --all], resources: {limits: {ephemeral-storage: 1Gi}}}
+  hourly: null
+  check: null
+  orders: {schedule: "@daily", args: [compact, a.b], processes: 2, scratch: {size: 1Ti, storageClassName: fast}}
+  "2": {schedule: "@daily", args: [run, --all], scratch: {size: 50Gi}}
+  limited: {schedule: "@daily", args: [run, --all], resources: {limits: {ephemeral-storage: 1Gi}}}
 `
 
 func TestChart_CustomizesPods(t *testing.T) {
@@ -154,7 +157,7 @@ func TestChart_CustomizesPods(t *testing.T) {
 		pods = append(pods, pod.Spec)
 	}
 
-	provisioned, onNode := pods[0], pods[1]
+	provisioned, onNode := pods[2], pods[0]
 	volume := provisioned.Volumes[1].Ephemeral.VolumeClaimTemplate.Spec
 	require.Equal(t, "fast", *volume.StorageClassName)
 	require.Equal(t, "1Ti", volume.Resources.Requests.Storage().String())
@@ -176,8 +179,9 @@ config:
   claim: {mode: advisory}
   defaults: {compact: {target_file_size: 64MiB, max_files_to_rewrite: 12000000}}
 jobs:
-  - {name: hourly, schedule: "@hourly", args: [compact, "stream.*"], resources: {limits: {memory: 4Gi}}, timeZone: Europe/Berlin}
-  - {name: weekly, schedule: "0 3 * * 0", args: [orphans, --all], suspend: true}
+  check: null
+  hourly: {schedule: "@hourly", args: [compact, "stream.*"], resources: {limits: {memory: 4Gi}}, timeZone: Europe/Berlin}
+  weekly: {schedule: "0 3 * * 0", args: [orphans, --all], suspend: true}
 `)
 	require.NoError(t, err)
 
@@ -203,20 +207,20 @@ jobs:
 
 func TestChart_RejectsInvalidValues(t *testing.T) {
 	for content, wantErr := range map[string]string{
-		"jobs: []":                                                                              "jobs",
-		"jobDefaults: {scratch: {size: 10GB}}":                                                  "size",
-		"podLabels: {azure.workload.identity/use: true}":                                        "want string",
-		"podLabels: {app.kubernetes.io/name: other}":                                            "the chart sets app.kubernetes.io/name",
-		"extraEnv: [{name: JOB_UID, value: a}]":                                                 "the chart sets JOB_UID",
-		"extraVolumes: [{name: tmp, emptyDir: {}}]":                                             "volume named tmp",
-		"extraVolumeMounts: [{name: a}]":                                                        "mountPath",
-		"extraVolumeMounts: [{name: a, mountPath: /tmp/}]":                                      "the chart mounts /tmp",
-		"jobs: [{name: a, schedule: never, args: [run]}]":                                       "schedule",
-		"jobs: [{name: A_b, schedule: '@daily', args: [run]}]":                                  "name",
-		"jobs: [{name: a, schedule: '@daily', arg: [run]}]":                                     "arg",
-		"jobs: [{name: a, schedule: '@daily', args: [run], terminationGracePeriodSeconds: 30}]": "terminationGracePeriodSeconds",
-		"image: {digest: latest}":                                                               "digest",
-		"existingsecret: compactor":                                                             "existingsecret",
+		"jobs: []":                                                                        "jobs",
+		"jobDefaults: {scratch: {size: 10GB}}":                                            "size",
+		"podLabels: {azure.workload.identity/use: true}":                                  "want string",
+		"podLabels: {app.kubernetes.io/name: other}":                                      "the chart sets app.kubernetes.io/name",
+		"extraEnv: [{name: JOB_UID, value: a}]":                                           "the chart sets JOB_UID",
+		"extraVolumes: [{name: tmp, emptyDir: {}}]":                                       "volume named tmp",
+		"extraVolumeMounts: [{name: a}]":                                                  "mountPath",
+		"extraVolumeMounts: [{name: a, mountPath: /tmp/}]":                                "the chart mounts /tmp",
+		"jobs: {a: {schedule: never, args: [run]}}":                                       "schedule",
+		"jobs: {A_b: {schedule: '@daily', args: [run]}}":                                  "A_b",
+		"jobs: {a: {schedule: '@daily', arg: [run]}}":                                     "arg",
+		"jobs: {a: {schedule: '@daily', args: [run], terminationGracePeriodSeconds: 30}}": "terminationGracePeriodSeconds",
+		"image: {digest: latest}":                                                         "digest",
+		"existingsecret: compactor":                                                       "existingsecret",
 	} {
 		_, err := render(t, "compactor", requiredValues+content)
 		require.ErrorContains(t, err, wantErr, content)
@@ -225,7 +229,7 @@ func TestChart_RejectsInvalidValues(t *testing.T) {
 
 // Kubernetes limits CronJob names to 52 characters.
 func TestChart_RejectsLongName(t *testing.T) {
-	const job = requiredValues + "jobs: [{name: nightly-rewrite, schedule: '@daily', args: [run, --all]}]"
+	const job = requiredValues + "jobs: {hourly: null, check: null, nightly-rewrite: {schedule: '@daily', args: [run, --all]}}"
 	all, err := render(t, strings.Repeat("r", 26), job)
 	require.NoError(t, err)
 	require.Len(t, ofType[*batchv1.CronJob](all)[0].Name, 52)
@@ -234,10 +238,25 @@ func TestChart_RejectsLongName(t *testing.T) {
 	require.ErrorContains(t, err, "more than 52 characters")
 }
 
-// CronJobs with the same name would overwrite each other.
-func TestChart_RejectsDuplicateName(t *testing.T) {
-	_, err := render(t, "compactor", requiredValues+"jobs: [{name: a, schedule: '@daily', args: [run, --all]}, {name: a, schedule: '@hourly', args: [run, x.y]}]")
-	require.ErrorContains(t, err, "twice")
+func TestChart_GuideShardsOwnTheirCompaction(t *testing.T) {
+	const config = "config: {catalog: {type: rest, uri: 'https://lake.example', warehouse: lake}, claim: {mode: none}, tables: [{match: '*', compact: {enabled: true}}]}\n"
+	all, err := render(t, "compactor", config+guideValues(t, "distributed.md"))
+	require.NoError(t, err)
+
+	var names []string
+	for _, job := range ofType[*batchv1.CronJob](all) {
+		names = append(names, job.Name)
+	}
+	require.Equal(t, []string{"compactor-check", "compactor-hourly", "compactor-orders"}, names)
+
+	want := strings.NewReplacer("config: ", "", "}]", "}, {match: sales.orders, compact: {enabled: false}}]").Replace(config)
+	require.YAMLEq(t, want, ofType[*corev1.ConfigMap](all)[0].Data["compactor.yaml"])
+}
+
+// guideValues returns the first YAML block of a guide.
+func guideValues(t *testing.T, page string) string {
+	t.Helper()
+	return regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(readFile(t, "docs/guides/"+page))[1]
 }
 
 func TestChart_RejectsSecrets(t *testing.T) {

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"net/netip"
-	"regexp"
 	"slices"
 	"testing"
 
@@ -55,8 +54,7 @@ func TestNetworkPolicy_CustomRules(t *testing.T) {
 }
 
 func TestNetworkPolicy_GuideAllowsDefaultServices(t *testing.T) {
-	values := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(readFile(t, "docs/guides/kubernetes.md"))
-	all, err := render(t, "compactor", values[1])
+	all, err := render(t, "compactor", guideValues(t, "kubernetes.md"))
 	require.NoError(t, err)
 	for _, port := range []string{"443", "5432", "8181", "9000", "9083", "9091"} {
 		require.True(t, allowsEgress(all, "192.0.2.1:"+port), port)

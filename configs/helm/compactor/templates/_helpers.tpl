@@ -30,36 +30,16 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 {{- end }}
 
-{{/*
-Fails unless a job's args compact one table, which is the only work that can be sharded. A word
-after a flag may be the flag's value or a table. compactor decides those cases at run time.
-*/}}
+{{/* Fails unless a job's args start with compact and one table, which is the only work that can be sharded. */}}
 {{- define "compactor.requireShardable" -}}
-{{- $command := "" }}
-{{- $tables := 0 }}
-{{- $hasOperand := false }}
-{{- $afterFlag := false }}
-{{- $shardable := list "compact" "rewrite-data-files" }}
-{{- range .args }}
-  {{- if not (hasPrefix "-" .) }}
-    {{- if $command }}
-      {{- $hasOperand = true }}
-      {{- $tables = add $tables (ternary 0 1 $afterFlag) }}
-    {{- else if or (not $afterFlag) (has . $shardable) }}
-      {{- $command = . }}
-    {{- end }}
-  {{- end }}
-  {{- $afterFlag = regexMatch "^-[^=]+$" . }}
-{{- end }}
-
-{{- if not (has $command $shardable) }}
-  {{- fail (printf "job %s: processes requires the compact command; remove processes or use args: [compact, TABLE]" .name) }}
+{{- if not (has (first .args) (list "compact" "rewrite-data-files")) }}
+  {{- fail (printf "job %s: processes requires the compact command; remove processes or use args: [compact, TABLE, FLAGS...]" .name) }}
 {{- end }}
 {{- with regexFind " --(all|shard|shard-run-id|spark-remote)[= ]" (printf " %s " (join " " .args)) }}
   {{- fail (printf "job %s: processes cannot be combined with %s; remove one of them" $.name (trimAll "= " .)) }}
 {{- end }}
-{{- if or (not $hasOperand) (gt $tables 1) }}
-  {{- fail (printf "job %s: processes requires exactly one table; use a job for each table" .name) }}
+{{- if not (regexMatch `^[^-].*(\n-|$)` (join "\n" (rest .args))) }}
+  {{- fail (printf "job %s: processes requires exactly one table, before any flag; use a job for each table" .name) }}
 {{- end }}
 {{- end }}
 

@@ -1,17 +1,12 @@
 {{- include "compactor.rejectReserved" .Values }}
-{{- $seen := dict }}
-{{- range .Values.jobs }}
-{{- if hasKey $seen .name }}
-{{- fail (printf "jobs: the name %s is used twice; job names must be unique" .name) }}
-{{- end }}
-{{- $_ := set $seen .name true }}
+{{- range $key, $_ := .Values.jobs }}
 {{- $job := mergeOverwrite (deepCopy $.Values.jobDefaults) . }}
 {{- $processes := int (default 1 .processes) }}
 {{- $args := $job.args }}
 {{- if gt $processes 1 }}
-{{- include "compactor.requireShardable" . }}
+{{- include "compactor.requireShardable" (dict "name" $key "args" $args) }}
 {{- if semverCompare "<1.29.0-0" $.Capabilities.KubeVersion.Version }}
-{{- fail (printf "job %s: processes requires Kubernetes 1.29 or later" .name) }}
+{{- fail (printf "job %s: processes requires Kubernetes 1.29 or later" $key) }}
 {{- end }}
 {{- $args = concat $args (list (printf "--shard=$(JOB_COMPLETION_INDEX)/%d" $processes) "--shard-run-id=$(JOB_UID)") }}
 {{- end }}
@@ -20,7 +15,7 @@
 {{- if not (or $job.scratch.storageClassName (dig "limits" "ephemeral-storage" "" $resources)) }}
 {{- $resources = merge (deepCopy $resources) (dict "requests" (dict "ephemeral-storage" $job.scratch.size)) }}
 {{- end }}
-{{- $name := printf "%s-%s" (include "compactor.name" $) .name }}
+{{- $name := printf "%s-%s" (include "compactor.name" $) $key }}
 {{- if gt (len $name) 52 }}
 {{- fail (printf "CronJob %s: its name has more than 52 characters; shorten the name of the release or of the job" $name) }}
 {{- end }}
@@ -31,7 +26,7 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "compactor.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ .name | quote }}
+    app.kubernetes.io/component: {{ $key | quote }}
 spec:
   schedule: {{ $job.schedule | quote }}
   timeZone: {{ $job.timeZone | quote }}
@@ -70,7 +65,7 @@ spec:
         metadata:
           labels:
             {{- include "compactor.selector" $ | nindent 12 }}
-            app.kubernetes.io/component: {{ .name | quote }}
+            app.kubernetes.io/component: {{ $key | quote }}
             {{- with $.Values.podLabels }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
