@@ -171,6 +171,11 @@ func TestSort_SpillsToDisk(t *testing.T) {
 	require.Contains(t, diskFull.stdout, "--temp-dir")
 	require.Equal(t, before, f.dataObjects())
 
+	volumeFull := f.startBinary("env", append([]string{"COMPACTOR_TEMP_SIZE=1MiB", bin}, args...)...).result(10 * time.Minute)
+	require.Equal(t, 1, volumeFull.code, volumeFull.stderr)
+	require.Contains(t, volumeFull.stdout, "need more than COMPACTOR_TEMP_SIZE")
+	require.Equal(t, before, f.dataObjects())
+
 	p := f.startBinary(bin, args...)
 	peak := p.waitPeakRSS(10 * time.Minute)
 	require.Equal(t, 0, p.code, p.stderr)

@@ -55,6 +55,11 @@ spec:
                 - --all
                 - --parallel=2
                 - --max-duration=50m
+              env:
+                # The size of the tmp volume. An emptyDir reports the node's free
+                # space, and its limit misses unlinked files.
+                - name: COMPACTOR_TEMP_SIZE
+                  value: 10GiB
               # The Secret's keys are environment variables; see
               # docs/reference/configuration.md.
               envFrom:

@@ -120,6 +120,7 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 		Sort: compact.SortLimits{
 			MaxBytes:       int64(p.MaxFileGroupSize),
 			SpillBytes:     r.Budget.SortableBytes(),
+			IsWorker:       req.Shard != nil,
 			MaxDuration:    r.Budget.MaxDuration,
 			BytesPerSecond: r.Budget.BytesPerSecond / 2, // Every byte is read and then written.
 		},
@@ -152,6 +153,7 @@ func (req CompactRequest) options(t runner.Target) (_ distributed.Options, endPr
 		Memory:         max(0, t.Memory-o.Plan.Reserved),
 		Parallel:       r.Budget.ParallelGroups,
 		TempDir:        r.Budget.TempDir,
+		TempSpace:      r.Budget.TempSpace,
 		Logger:         t.Log,
 		Recompress:     p.Recompress,
 		ServerSideCopy: splice.CopyMode(p.ServerSideCopy),

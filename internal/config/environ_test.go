@@ -9,6 +9,7 @@ import (
 func TestLoad_WarnsAboutUnknownVariables(t *testing.T) {
 	all := map[string]string{
 		"COMPACTOR_CLAIM_MOD": "none", "COMPACTOR_CATALOG_TOKEN_FILES": "/x", "COMPACTOR_ZZZZZZZZZZZZ": "1", "COMPACTOR_CLAIM_POOLR": "",
+		"COMPACTOR_TEMP_SIZE":  "1GiB",
 		"COMPACTOR_CLAIM_MODE": "file", "COMPACTOR_CONFIG": "c.yaml", "COMPACTOR_SERVICE_HOST": "10.0.0.1", "COMPACTOR_PORT_80_TCP": "x", "HOME": "/",
 	}
 	s := yamlSource(minimalYAML)

@@ -299,7 +299,7 @@ func (m *merger) checkVariables(warnings *Violations) {
 	// These variables are used by the command line, scripts and tests, or are set by Kubernetes for a
 	// service named compactor.
 	known := []string{
-		envPrefix + "CONFIG", envPrefix + "COMPLETION_TIMEOUT",
+		envPrefix + "CONFIG", envPrefix + "COMPLETION_TIMEOUT", envPrefix + "TEMP_SIZE",
 		envPrefix + "TESTENV", envPrefix + "CACHE", envPrefix + "DEV_STATE", envPrefix + "INSTALL_PACKAGES",
 	}
 	ignoredPrefixes := []string{envPrefix + "SERVICE_", envPrefix + "PORT", envPrefix + "TEST_"}

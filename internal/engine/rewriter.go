@@ -15,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
@@ -37,6 +38,8 @@ type Options struct {
 	Logger zerolog.Logger
 	// TempDir is the directory for sort spills. The default is os.TempDir().
 	TempDir string
+	// TempSpace limits the sort spills. The default is no limit.
+	TempSpace *rowsort.Space
 	// Recompress recompresses pages whose codec differs from the table's, or all pages if the table sets
 	// a compression level.
 	Recompress bool

@@ -105,6 +105,13 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		return err
 	}
 
+	if len(order.Keys) > 0 {
+		release, err := r.opts.TempSpace.Reserve(ctx, res.Group.Bytes)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
 	memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, len(order.Keys) > 0, a.isExclusive)
 	if err != nil {
 		return err

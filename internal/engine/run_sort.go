@@ -9,7 +9,6 @@ import (
 	"os"
 
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/splice"
 )
 
@@ -27,7 +26,7 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 	tempDir := s.rewriter.opts.TempDir
 	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
 		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal,
-		Memory: s.memory.sort, InputMemory: s.memory.reader, CreateSpillFile: rowsort.TempFiles(tempDir),
+		Memory: s.memory.sort, InputMemory: s.memory.reader, CreateSpillFile: s.rewriter.opts.TempSpace.TempFiles(tempDir),
 	})
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/rowsort"
 )
 
 // Budget is the resources of a run. Runner.NewRun gives the first four fields their defaults if they are zero.
@@ -20,6 +21,7 @@ type Budget struct {
 	Now            func() time.Time
 
 	TempDir    string // empty means os.TempDir()
+	TempSpace  *rowsort.Space
 	MaxDeletes int
 	// The store enforces these two limits. Compactions only size their rounds by them.
 	RequestsPerSecond int

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"compactor/internal/parquet/rowsort"
 )
 
 // MinMemory is the smallest memory budget of a run, in bytes.
@@ -79,11 +81,8 @@ func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
 	return files
 }
 
-// The space that a sort is assumed to need, as a multiple of its compressed input.
-const (
-	sortDiskFactor   = 4
-	sortMemoryFactor = 8
-)
+// sortMemoryFactor is the memory that a sort is assumed to need, as a multiple of its compressed input.
+const sortMemoryFactor = 8
 
 // SortableBytes returns how much input one table can sort at once.
 func (b *Budget) SortableBytes() int64 {
@@ -93,12 +92,15 @@ func (b *Budget) SortableBytes() int64 {
 	if err := unix.Statfs(cmp.Or(b.TempDir, os.TempDir()), &fs); err == nil {
 		free = fs.Bavail * uint64(fs.Bsize)
 	}
+	if b.TempSpace != nil {
+		free = min(free, uint64(b.TempSpace.Size))
+	}
 	return sortableBytes(free/uint64(b.ParallelTables), b.Memory)
 }
 
 // sortableBytes returns how much input can be sorted on disk or in memory. Free space is rounded
 // down to a power of two, so that ordinary disk activity rarely changes a plan.
 func sortableBytes(freeDisk uint64, memory int64) int64 {
-	onDisk := int64(1) << bits.Len64(freeDisk/sortDiskFactor) >> 1
+	onDisk := int64(1) << bits.Len64(freeDisk/rowsort.SpillFactor) >> 1
 	return max(onDisk, memory/sortMemoryFactor)
 }

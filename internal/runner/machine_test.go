@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parquet/rowsort"
 )
 
 // The available memory is the smallest of the container's limit, the systemd unit's limit and the
@@ -67,4 +69,9 @@ func TestSortableBytes_RoundsFreeSpace(t *testing.T) {
 	require.EqualValues(t, 16<<30, sortableBytes(64<<30, 1<<30))
 	require.EqualValues(t, 16<<30, sortableBytes(127<<30, 1<<30))
 	require.EqualValues(t, 128<<20, sortableBytes(0, 1<<30), "a sort in memory needs no disk")
+}
+
+func TestSortableBytes_FollowsVolumeSize(t *testing.T) {
+	b := Budget{TempDir: t.TempDir(), TempSpace: rowsort.NewSpace(10 << 20), ParallelTables: 2}
+	require.EqualValues(t, 1<<20, b.SortableBytes())
 }

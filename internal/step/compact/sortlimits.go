@@ -18,6 +18,7 @@ import (
 type SortLimits struct {
 	MaxBytes       int64         // input size of a group; 0 leaves Options.Plan unchanged
 	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
+	IsWorker       bool          // the planner is one of the workers, so SpillBytes also applies to tasks
 	MaxDuration    time.Duration // time budget of the run; 0 means no limit
 	BytesPerSecond int64         // known upper bound on the throughput; 0 means none
 
@@ -66,7 +67,7 @@ func (o Options) sortLimit() sortLimit {
 		"tasks are kept small to spread the work; --max-hold 0 allows up to compact.max_file_group_size")
 	lower(o.Distributed && o.Sort.frequentDeletes, o.Plan.MaxGroupBytes,
 		"tasks are kept small because other writers often delete rows, which discards a task's work; --max-hold 0 allows up to compact.max_file_group_size")
-	lower(!o.Distributed && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
+	lower((!o.Distributed || o.Sort.IsWorker) && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
 		"larger groups need more free space in --temp-dir")
 	lower(o.Sort.MaxDuration > 0, sortableIn(o.Sort.MaxDuration, o.Sort.bytesPerSecond()),
 		"larger groups need a longer --max-duration")

@@ -22,6 +22,7 @@ func TestSortLimits_TightestApplies(t *testing.T) {
 		"small disk":   {Options{Sort: SortLimits{SpillBytes: 70}}, 70, "--temp-dir"},
 		"time budget":  {Options{LockingDisabled: true, Sort: SortLimits{MaxDuration: time.Minute, BytesPerSecond: 100}}, 3000, "--max-duration"},
 		"throttled":    {Options{LockingDisabled: true, Parallel: 4, Sort: SortLimits{BytesPerSecond: 100}}, 25 * 12 * 3600, "--bandwidth"},
+		"shards":       {Options{Distributed: true, Sort: SortLimits{SpillBytes: 70, IsWorker: true}}, 70, "--temp-dir"},
 		"workers":      {Options{Distributed: true, Sort: SortLimits{SpillBytes: 70}}, 8 << 30, "--max-hold 0"},
 	} {
 		c.opts.Sort.MaxBytes = 100 << 30

@@ -132,6 +132,9 @@ func checkPod(t *testing.T, pod corev1.PodSpec) {
 	require.GreaterOrEqual(t, c.Resources.Limits.Memory().Value(), int64(512<<20))
 	require.NotNil(t, pod.Volumes[1].EmptyDir.SizeLimit)
 	require.Equal(t, pod.Volumes[1].EmptyDir.SizeLimit.Value(), c.Resources.Requests.StorageEphemeral().Value())
+	if c.Args[0] != "check" { // It does not sort.
+		require.Contains(t, c.Env, corev1.EnvVar{Name: "COMPACTOR_TEMP_SIZE", Value: pod.Volumes[1].EmptyDir.SizeLimit.String() + "B"})
+	}
 	for _, e := range c.Env {
 		require.NotContains(t, e.Name, "SECRET", "secrets must come from a Secret")
 		require.NotEqual(t, "GOMEMLIMIT", e.Name, "compactor derives it from the memory limit")

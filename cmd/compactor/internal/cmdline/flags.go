@@ -20,7 +20,7 @@ func GlobalFlags() []cli.Flag {
 		&cli.StringFlag{Name: "log-level", Category: logging, Usage: "minimum log `LEVEL`: debug, info, warn or error", DefaultText: "warn on a terminal, otherwise info"},
 		&cli.StringFlag{Name: "log-format", Category: logging, Usage: "log `FORMAT`: console, json, or auto, which uses console on a terminal", DefaultText: "auto"},
 		&cli.StringFlag{Name: "memory", Category: resources, Usage: "limit memory use to about `SIZE`, at least 256MiB", DefaultText: "75% of the container's or machine's memory, at most 4GiB"},
-		&cli.StringFlag{Name: "temp-dir", Category: resources, Usage: "spill data that does not fit in memory to `DIR`", DefaultText: "$TMPDIR or the system's temporary directory"},
+		&cli.StringFlag{Name: "temp-dir", Category: resources, Usage: "spill data that does not fit in memory to `DIR`; $COMPACTOR_TEMP_SIZE limits the space for sorts", DefaultText: "$TMPDIR or the system's temporary directory"},
 		&cli.IntFlag{Name: "max-concurrent-file-group-rewrites", Category: resources, Usage: "rewrite up to `N` file groups of a table concurrently", DefaultText: "number of CPUs"},
 		&cli.IntFlag{Name: "rate-limit", Category: resources, Usage: "send at most `N` requests per second to the object store, across all tables", DefaultText: "no limit"},
 		&cli.StringFlag{Name: "bandwidth", Category: resources, Usage: "limit object store traffic to `SIZE` per second (1MiB or more), across all tables; ignored for local files", DefaultText: "no limit"},

@@ -10,6 +10,7 @@ import (
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/runner"
 	"compactor/internal/store"
 )
@@ -20,6 +21,12 @@ func parseBudget(c *cli.Context, env cmdline.Env) (b runner.Budget, err error) {
 		if cmdline.FlagContext(c, name) != nil && cmdline.Int(c, name) < 1 {
 			return b, outcome.Usagef("--%s %d: use 1 or more", name, cmdline.Int(c, name))
 		}
+	}
+
+	rawSize, _ := env.Getenv("COMPACTOR_TEMP_SIZE")
+	tempSize, err := config.ParseSize(cmp.Or(rawSize, "0"))
+	if err != nil {
+		return b, outcome.Usagef("COMPACTOR_TEMP_SIZE: %w", err)
 	}
 
 	dir, dirErr := tempDir(c, env)
@@ -43,6 +50,7 @@ func parseBudget(c *cli.Context, env cmdline.Env) (b runner.Budget, err error) {
 		ParallelGroups:    cmdline.Int(c, "max-concurrent-file-group-rewrites"),
 		Now:               env.Now,
 		TempDir:           dir,
+		TempSpace:         rowsort.NewSpace(int64(tempSize)),
 		MaxDeletes:        cmdline.Int(c, "max-deletes"),
 		RequestsPerSecond: cmdline.Int(c, "rate-limit"),
 		BytesPerSecond:    int64(bandwidth),

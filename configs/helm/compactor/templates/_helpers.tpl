@@ -49,7 +49,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   {{- fail (printf "podLabels: the chart sets %s; use another label" $label) }}
 {{- end }}
 {{- range .extraEnv }}
-  {{- if has .name (list "COMPACTOR_CONFIG" "COMPACTOR_METRICS_JOB" "JOB_UID" "JOB_COMPLETION_INDEX") }}
+  {{- if has .name (list "COMPACTOR_CONFIG" "COMPACTOR_METRICS_JOB" "COMPACTOR_TEMP_SIZE" "JOB_UID" "JOB_COMPLETION_INDEX") }}
     {{- fail (printf "extraEnv: the chart sets %s; remove it" .name) }}
   {{- end }}
 {{- end }}

@@ -107,6 +107,9 @@ spec:
                 # Keeps each job's metrics separate in the Pushgateway.
                 - name: COMPACTOR_METRICS_JOB
                   value: {{ $name }}
+                # An emptyDir reports the node's free space, and its limit misses unlinked files.
+                - name: COMPACTOR_TEMP_SIZE
+                  value: {{ $job.scratch.size }}B
                 {{- with $.Values.extraEnv }}
                 {{- toYaml . | nindent 16 }}
                 {{- end }}
