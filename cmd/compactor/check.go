@@ -85,7 +85,7 @@ func runCheck(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 			if tables.All || len(raw.Outcomes)+raw.Unsupported > 1 {
 				text += report.FormatCheckSummary(raw.Outcomes, raw.Unsupported, opts)
 			}
-			return cmdline.WriteLines(w, text)
+			return cmdline.WriteLines(w, strings.TrimPrefix(text, "\n"))
 		})
 		run.Tables = raw.Tables
 		run.AllTables = tables.All && c.Err() == nil

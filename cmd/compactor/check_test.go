@@ -28,7 +28,8 @@ func TestCheck_ReportsMissingFile(t *testing.T) {
 		}
 	}
 
-	r := f.compactor("check", "--all", "--read-data-subset", "100%")
+	require.Equal(t, "2 tables: 2 intact\n", f.compactor("check", "--all", "--read-data").stdout)
+	r := f.compactor("check", "--all", "--read-data-subset", "100%", "--verbose")
 	require.Zero(t, r.code, r.stdout+r.stderr)
 	require.Contains(t, r.stdout, "watched.events: intact")
 	require.Regexp(t, `read +6 files`, r.stdout)

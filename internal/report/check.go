@@ -18,7 +18,8 @@ type CheckedTable struct {
 }
 
 // FormatChecks returns the text report of the check command. Of the tables that could not be checked
-// for the same cause, it describes the first and names the others.
+// for the same cause, it describes the first and names the others. Among several tables, it leaves
+// those without findings to FormatCheckSummary.
 func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 	causeOf := func(t CheckedTable) string {
 		if opts.Verbose {
@@ -28,9 +29,16 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 	}
 
 	var sections []string
+	var omissions []remark
 	for _, group := range groupBy(tables, causeOf) {
 		first := group[0]
 		if opts.Quiet && first.Report.Status == check.Intact {
+			continue
+		}
+		if isHealthy := first.Report.Status == check.Intact && len(first.Report.Findings) == 0; isHealthy && len(tables) > 1 && !opts.Verbose {
+			for _, what := range first.Report.NotChecked {
+				omissions = append(omissions, remark{table: first.Report.Table, label: "Not checked", text: what})
+			}
 			continue
 		}
 
@@ -45,6 +53,9 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 			text += hangingIndent("  ", sameCause(group[1:], func(t CheckedTable) string { return t.Report.Table }), opts.Width)
 		}
 		sections = append(sections, text)
+	}
+	if len(omissions) > 0 {
+		sections = append(sections, formatRemarks(omissions, opts.Width))
 	}
 	return strings.Join(sections, "\n")
 }

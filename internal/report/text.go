@@ -26,7 +26,7 @@ type TextOptions struct {
 
 // Write writes one line per step of each table, followed by a total. Skipped and failed files are
 // always listed, and so is the plan of a dry run on one table. Among several tables, disabled steps
-// are omitted, an idle table gets a single line, and a note or a cause of failure that tables share
+// are omitted, uneventful tables are only counted, and a note or a cause of failure that tables share
 // appears once.
 func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	// The report of a dry run or a listing is the purpose of the command.
@@ -71,21 +71,13 @@ func formatTables(all []result.Table, opts TextOptions) (blocks []string) {
 	var remarks []remark
 	if !opts.Verbose {
 		shown, remarks = extractRemarks(shown)
-		groups = groupBy(shown, failureKeyOf)
+		groups = groupBy(slices.DeleteFunc(shown, isUneventful), failureKeyOf)
 	}
 
-	var idle strings.Builder
 	for _, group := range groups {
-		switch t := group[0]; {
-		case len(group) > 1: // The summary describes the failure.
-		case !opts.Verbose && isIdle(t):
-			idle.WriteString(formatIdleTable(t, opts.Width))
-		default:
-			blocks = append(blocks, formatTable(t, opts, false))
+		if len(group) == 1 { // Otherwise the summary describes the failure.
+			blocks = append(blocks, formatTable(group[0], opts, false))
 		}
-	}
-	if idle.Len() > 0 {
-		blocks = append(blocks, idle.String())
 	}
 	if len(remarks) > 0 {
 		blocks = append(blocks, formatRemarks(remarks, opts.Width))
@@ -103,9 +95,18 @@ func hangingIndent(prefix, s string, width int) string {
 	return prefix + strings.Join(lines, "\n"+strings.Repeat(" ", len(prefix))) + "\n"
 }
 
-// isIdle reports whether a table had nothing to do and nothing that needs attention.
-func isIdle(t result.Table) bool {
-	return t.FoundNoWork() && len(t.Steps) > 0 && !slices.ContainsFunc(t.Steps, hasProblems)
+// isUneventful reports whether a table is unchanged and needs no attention: it had no work, or the run ended first.
+func isUneventful(t result.Table) bool {
+	if len(t.Steps) == 0 && t.Status == outcome.Stopped {
+		return true
+	}
+	return t.ExitCode == 0 && !slices.ContainsFunc(t.Steps, isNotable)
+}
+
+// isNotable reports whether a step is a reason to list its table.
+func isNotable(s result.Step) bool {
+	hadWork := s.Status != outcome.NothingToDo && !s.IsNotApplicable()
+	return hadWork || hasProblems(s) || s.Code == result.TableDropped
 }
 
 // hasProblems reports whether a step has more to show than its status.
@@ -113,30 +114,6 @@ func hasProblems(s result.Step) bool {
 	found := s.Repair != nil || s.Expire != nil && s.Expire.Skipped != ""
 	writeProblems(func(string, string, ...any) { found = true }, s)
 	return found
-}
-
-// formatIdleTable includes the reason if all steps have the same, as in a disabled table.
-func formatIdleTable(t result.Table, width int) string {
-	summary := stepSummary(t.Steps[0])
-	if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Reason != t.Steps[0].Reason }) {
-		summary = "nothing to do"
-		for _, s := range t.Steps {
-			switch {
-			case s.IsNotApplicable():
-				summary += "; " + s.Step + " " + stepSummary(s)
-			case s.Code == result.StepDisabled && s.Detail != "":
-				summary += "; the table opts out of " + s.Step
-			case s.Code == result.SearchNotDue:
-				summary += "; the search for orphans is not due"
-			case s.ReclaimableBytes > 0:
-				summary += fmt.Sprintf("; %s should free at least %s", s.Step, textfmt.Bytes(s.ReclaimableBytes))
-			}
-		}
-	}
-	if width > 0 && len(t.Table) > width/2 {
-		return t.Table + "\n" + hangingIndent("  ", summary, width)
-	}
-	return hangingIndent(t.Table+"  ", summary, width)
 }
 
 // briefReason returns the step's reason without the error of its first failure, which is listed separately.
@@ -158,7 +135,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
 
 	for _, s := range t.Steps {
-		isRoutine := s.Code == result.StepDisabled || t.FoundNoWork() && s.Status == outcome.NothingToDo && !hasProblems(s)
+		isRoutine := s.Code == result.StepDisabled || t.FoundNoWork() && s.Status == outcome.NothingToDo && !isNotable(s)
 		if isRoutine && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
 			continue
 		}

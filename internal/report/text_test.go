@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -87,7 +88,8 @@ func TestReport_OmitsRepetition(t *testing.T) {
 
 	var text, verbose strings.Builder
 	require.NoError(t, Write(&text, report, TextOptions{}))
-	assert.Contains(t, text.String(), "db.a  nothing to do\ndb.b  nothing to do\n")
+	assert.Contains(t, text.String(), "2 with nothing to do")
+	assert.NotContains(t, text.String(), "db.a")
 	assert.Equal(t, 1, strings.Count(text.String(), "disk full"))
 
 	require.NoError(t, Write(&verbose, report, TextOptions{Verbose: true}))
@@ -134,13 +136,48 @@ func TestFormatCheckSummary_CountsVerdicts(t *testing.T) {
 	assert.Empty(t, FormatCheckSummary(tables[:1], 1, TextOptions{Quiet: true}))
 }
 
-func TestFormatIdleTable_NamesStepsThatDidNotRun(t *testing.T) {
-	t.Parallel()
-	idle := result.Table{Table: "a.b", Steps: []result.Step{
-		{Step: result.StepCompact, Code: result.NothingToCompact, Reason: "no small files"},
-		{Step: result.StepStatistics, Code: result.StepDisabled},
-		{Step: result.StepExpire, Code: result.StepDisabled, Detail: "a property", ReclaimableBytes: 9},
-		{Step: result.StepOrphans, Code: result.SearchNotDue},
-	}}
-	require.Equal(t, "a.b  nothing to do; the table opts out of expire; the search for orphans is not due\n", formatIdleTable(idle, 0))
+func TestWrite_ListsOnlyEventfulTables(t *testing.T) {
+	idle := result.Step{Status: outcome.NothingToDo}
+	with := func(s result.Step) result.Table { return result.Table{Status: s.Status, Steps: []result.Step{s}} }
+	render := func(tables ...result.Table) string {
+		var text strings.Builder
+		require.NoError(t, Write(&text, result.Run{Tables: tables}, TextOptions{}))
+		return text.String()
+	}
+
+	for name, table := range map[string]result.Table{
+		"db.idle":    with(idle),
+		"db.late":    {Status: outcome.Deferred, Reason: "--max-duration was reached"},
+		"db.half":    {Status: outcome.Deferred, Reason: "remaining steps not started", Steps: []result.Step{idle}},
+		"db.stopped": {Status: outcome.Stopped, ExitCode: 143, Error: "not started"},
+	} {
+		table.Table = name
+		text := render(slices.Repeat([]result.Table{table}, 1000)...)
+		assert.Contains(t, text, "1,000 tables: ", name)
+		assert.LessOrEqual(t, strings.Count(text, "\n"), 5, name)
+		assert.Contains(t, render(table), name)
+	}
+
+	for name, table := range map[string]result.Table{
+		"db.changed":   with(result.Step{Status: outcome.Done}),
+		"db.planned":   with(result.Step{Status: outcome.Planned}),
+		"db.locked":    with(result.Step{Status: outcome.Deferred}),
+		"db.encrypted": with(result.Step{Status: outcome.Skipped, Limitation: outcome.LimitationEncryption}),
+		"db.noted":     with(result.Step{Status: outcome.NothingToDo, Notes: []string{"a note"}}),
+		"db.dropped":   with(result.Step{Status: outcome.NothingToDo, Code: result.TableDropped}),
+		"db.failed":    {Status: outcome.Failed, ExitCode: 1, Error: "cannot load"},
+	} {
+		table.Table = name
+		assert.Contains(t, render(with(idle), table), name)
+	}
+}
+
+func TestFormatChecks_ListsOnlyFindings(t *testing.T) {
+	healthy := CheckedTable{Report: check.Report{Table: "db.a", Status: check.Intact, NotChecked: []string{"contents"}}}
+	warned := CheckedTable{Report: check.Report{Table: "db.b", Status: check.Intact, Findings: []check.Finding{{Severity: check.Warning}}}}
+	tables := []CheckedTable{healthy, warned}
+
+	assert.Equal(t, warned.Report.Text(false)+"\nNot checked: db.a: contents\n", FormatChecks(tables, TextOptions{}))
+	assert.Contains(t, FormatChecks(tables, TextOptions{Verbose: true}), "db.a: intact")
+	assert.Contains(t, FormatChecks(tables[:1], TextOptions{}), "db.a: intact")
 }
