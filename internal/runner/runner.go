@@ -246,10 +246,6 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 	ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
 		r.Progress.NextTable()
 		run.report, run.errs = r.runTable(ctx, run.ident, j, len(queue)-i > r.Budget.ParallelTables)
-		if len(runs) > 1 && !run.report.FoundNoWork() {
-			r.Log.Info().Str("table", run.report.Table).Str("status", string(run.report.Status)).
-				Int("exit_code", run.report.ExitCode).Int("tables", len(runs)).Msg("table ended")
-		}
 	})
 
 	reports = make([]result.Table, len(runs))
