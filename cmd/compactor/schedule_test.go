@@ -127,7 +127,10 @@ func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 	}
 	require.Regexp(t, f.nameOf(killsRewrite)+".*an earlier run was killed", log)
 	require.Regexp(t, f.nameOf(killsPlanning)+".*an earlier run was killed", log)
-	require.NotRegexp(t, `"error".*(`+f.nameOf(dropped)+"|"+f.nameOf(rebuilt)+")", log)
+	require.NotRegexp(t, "("+f.nameOf(dropped)+"|"+f.nameOf(rebuilt)+").*(step failed|was killed)", log)
+	for _, i := range []int{locked, largeMetadata, longFilter, largeHint} {
+		require.Regexp(t, f.nameOf(i)+".*needs attention", log)
+	}
 
 	f.s3.ClearRules()
 	r := f.compactor(args...)

@@ -246,6 +246,11 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 	ForEachTable(r.Budget.ParallelTables, queue, func(i int, run *tableRun) {
 		r.Progress.NextTable()
 		run.report, run.errs = r.runTable(ctx, run.ident, j, len(queue)-i > r.Budget.ParallelTables)
+
+		// There is no report if a later table kills the process.
+		if t := run.report; i+1 < len(queue) && t.ExitCode != 0 && t.Status != outcome.Stopped && t.Cause == "" {
+			r.Log.Info().Str("table", t.Table).Str("status", string(t.Status)).Int("exit_code", t.ExitCode).Msg("table needs attention")
+		}
 	})
 
 	reports = make([]result.Table, len(runs))

@@ -88,7 +88,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 		}
 		out.Steps = append(out.Steps, rep)
 		errs = append(errs, err)
-		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || isDropped(rep) {
+		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || rep.Code == result.TableDropped {
 			break
 		}
 		if store.IsStoreWideError(err) {
@@ -103,17 +103,14 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	out.Cause = soleCause(errs)
 	out.Close(outcome.MostSevere(errs...))
 
-	switch {
-	case slices.ContainsFunc(out.Steps, isDropped): // Its location may have been purged.
-	case out.ExitCode != 0 || out.Status == outcome.Deferred || slices.ContainsFunc(out.Steps, func(s result.Step) bool { return s.WasDeferred }):
-		stepTarget.endAttempt(ctx, unfinished)
-	default:
-		stepTarget.endAttempt(ctx, finished)
+	state := finished
+	wasDeferred := out.Status == outcome.Deferred || slices.ContainsFunc(out.Steps, func(s result.Step) bool { return s.WasDeferred })
+	if wasDeferred || out.ExitCode != 0 {
+		state = unfinished
 	}
+	stepTarget.endAttempt(ctx, state)
 	return out, errs
 }
-
-func isDropped(s result.Step) bool { return s.Code == result.TableDropped }
 
 // refresh loads the table into tgt, unless the previous step has passed on a recent one. It adds the result of
 // Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.

@@ -25,7 +25,7 @@ const (
 var ErrReadLimit = errors.New("too large to read into memory")
 
 func readLimitError(size int64) error {
-	return fmt.Errorf("%s is %w; it needs --memory %dMiB for each table of --parallel",
+	return fmt.Errorf("%s is %w; it needs --memory %dMiB per concurrent table",
 		textfmt.Bytes(size), ErrReadLimit, (size>>20+1)*MetadataExpansion)
 }
 
