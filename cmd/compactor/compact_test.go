@@ -301,9 +301,9 @@ func TestRun_ContinuesAfterFailedTable(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
 	require.Len(t, doc.Tables, 2)
-	require.Equal(t, f.name(), doc.Tables[0].Table, "a table with unknown priority is processed last")
-	require.Equal(t, "done", doc.Tables[0].Steps[0].Status)
-	require.NotEmpty(t, doc.Tables[1].Error)
+	require.NotEmpty(t, doc.Tables[0].Error)
+	require.Equal(t, f.name(), doc.Tables[1].Table)
+	require.Equal(t, "done", doc.Tables[1].Steps[0].Status)
 }
 
 func TestCompact_TargetSizePrecedence(t *testing.T) {

@@ -128,7 +128,7 @@ func TestMaxDeletes_SharedByTables(t *testing.T) {
 		return n
 	}
 
-	objects := count()
+	objects := count() + len(idents) // The first run adds the hints.
 	for _, want := range []int{limit, 2*orphans - limit, 0} {
 		r := f.compactor("orphans", "--config", f.config, "-o", "json", "--parallel", "2", "--memory", "1GiB", "--max-deletes", itoa(limit), first[0]+".*")
 		require.Equal(t, 0, r.code, r.stdout+r.stderr)

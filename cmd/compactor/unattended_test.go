@@ -78,7 +78,7 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 	}
 	require.Len(t, reasons, 3)
 	require.Equal(t, "table disabled by the configuration or the compactor.disabled property", reasons["broken"])
-	require.Equal(t, "the table was dropped during the run", reasons["dropped"])
+	require.Equal(t, "the table was dropped or replaced during the run", reasons["dropped"])
 
 	named := f.compactor("compact", "--config", f.config, first[0]+".dropped")
 	require.Equal(t, 1, named.code, "an explicitly named table must exist")

@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 )
 

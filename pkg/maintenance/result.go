@@ -16,7 +16,7 @@ import (
 // Report is the result of [Maintainer.Run] or [Maintainer.Apply].
 type Report struct {
 	RunID  string        // also in the summaries of the run's snapshots
-	Tables []TableResult // the table that needed compaction most comes first
+	Tables []TableResult // in the order of the selection
 
 	raw *runner.Report
 }
