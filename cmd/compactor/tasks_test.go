@@ -104,12 +104,13 @@ func TestCompact_Sharded(t *testing.T) {
 	require.Zero(t, restarted.code, restarted.stdout+restarted.stderr)
 	require.Equal(t, head, f.load().CurrentSnapshot().SnapshotID, "a restarted shard does not repeat its work")
 
-	// If a shard never runs, only its groups remain uncompacted.
+	// If a shard never runs, later rounds rewrite its groups.
 	tabletest.AppendFilesInOneCommit(t, f.load(), 8, 10)
 	rows = tabletest.Rows(t, f.load())
 	withoutOtherShards := runShard(0, "two", "1s")
-	require.Equal(t, 3, withoutOtherShards.code, withoutOtherShards.stdout+withoutOtherShards.stderr)
+	require.Zero(t, withoutOtherShards.code, withoutOtherShards.stdout+withoutOtherShards.stderr)
 	require.Contains(t, withoutOtherShards.stdout, "shard 2 of 3")
+	require.Zero(t, withoutOtherShards.step(t).GroupsLeft)
 	require.NotEqual(t, head, f.load().CurrentSnapshot().SnapshotID)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 

@@ -56,7 +56,6 @@ func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.
 		return rep, err
 	}
 
-	t.IgnoreDeadline = req.isDistributed()
 	o, endProgress := req.options(t)
 	defer endProgress()
 
@@ -66,9 +65,9 @@ func (req CompactRequest) run(ctx context.Context, t runner.Target) (rep result.
 	case req.Shard != nil:
 		rep, err = distributed.RunShard(ctx, o, t.Table, *req.Shard)
 	case req.Spark:
-		rep, err = distributed.Remote(ctx, o, t.Table, sparkWorkers{t}.run)
+		rep, err = distributed.Remote(ctx, o, t.Table, sparkWorkers{t})
 	default:
-		rep, err = distributed.Remote(ctx, o, t.Table, req.Remote)
+		rep, err = distributed.Remote(ctx, o, t.Table, callerWorkers(req.Remote))
 	}
 	return explained(t, rep, err)
 }

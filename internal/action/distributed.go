@@ -12,6 +12,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
 )
 
@@ -111,4 +112,13 @@ func Publish(results []distributed.TaskResult, verify bool) runner.Step {
 			return explained(t, rep, err)
 		},
 	}
+}
+
+// callerWorkers is the scheduler of a Go program, whose number of workers is unknown.
+type callerWorkers func(context.Context, []distributed.Task) ([]distributed.TaskResult, error)
+
+func (callerWorkers) Slots(context.Context) (int, error) { return compact.MaxRoundTasks, nil }
+
+func (run callerWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
+	return run(ctx, tasks)
 }

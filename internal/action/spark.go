@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"compactor/internal/runner"
 	"compactor/internal/spark"
+	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
 	"compactor/internal/textfmt"
 )
@@ -18,10 +20,6 @@ import (
 // error output of a process that exits too quickly. It avoids semicolons, which some clients treat
 // as the end of a statement.
 const workerCommandSuffix = " || [[ $? =~ ^(3|124|137)$ ]] || ! sleep 1"
-
-// maxCommitReserve caps the part of --max-duration that is reserved for committing Spark's output.
-// The reserve is otherwise a tenth of the remaining time.
-const maxCommitReserve = time.Minute
 
 // transformQuery returns a query that runs command on Spark's executors, with one task per
 // partition, and selects the command's output lines.
@@ -40,8 +38,20 @@ AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), 
 // sparkWorkers runs "compactor work" on Spark's executors.
 type sparkWorkers struct{ target runner.Target }
 
-// run returns the results that arrive within the time that remains of the run.
-func (w sparkWorkers) run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
+func (w sparkWorkers) server() spark.Server {
+	cfg := w.target.Runner.Config.Spark
+	return spark.Server{Remote: cfg.Remote.Reveal(), Token: cfg.Token.Reveal()}
+}
+
+// Slots returns Spark's default parallelism, which is the number of partitions of a range.
+func (w sparkWorkers) Slots(ctx context.Context) (int, error) {
+	w.target.Task.SetActivity("waiting for Spark")
+	query := fmt.Sprintf("SELECT spark_partition_id() FROM range(%d)", compact.MaxRoundTasks)
+	partitions, err := w.server().Query(ctx, query, func(int, int) {})
+	return len(slices.Compact(partitions)), err
+}
+
+func (w sparkWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
 	r := w.target.Runner
 	cfg := r.Config.Spark
 	for _, pair := range r.Config.Discovery.ChildEnv() {
@@ -50,16 +60,7 @@ func (w sparkWorkers) run(ctx context.Context, tasks []distributed.Task) ([]dist
 
 	// Spark never kills the process, even for a canceled query, so a hung worker needs a timeout.
 	command := fmt.Sprintf("timeout -k 10 %d bash -c %s", int(time.Duration(cfg.Timeout).Seconds()), textfmt.ShellQuote(cfg.Command))
-	if r.Budget.HasDeadline() {
-		var cancel context.CancelFunc
-		remaining := r.Budget.TimeLeft()
-		ctx, cancel = context.WithTimeoutCause(ctx, remaining-min(maxCommitReserve, remaining/10), runner.ErrMaxDuration)
-		defer cancel()
-	}
-
-	w.target.Task.SetActivity("waiting for Spark")
-	server := spark.Server{Remote: cfg.Remote.Reveal(), Token: cfg.Token.Reveal()}
-	lines, err := server.Query(ctx, transformQuery(command, tasks), func(done, total int) {
+	lines, err := w.server().Query(ctx, transformQuery(command, tasks), func(done, total int) {
 		if total == len(tasks) { // Earlier stages only distribute the tasks.
 			w.target.Task.SetActivity(fmt.Sprintf("%d of %d groups rewritten by Spark", done, total))
 		}

@@ -35,9 +35,9 @@ func compactReason(s result.Step, err error) string {
 	case result.AlreadyCompacted:
 		return cmp.Or(s.Detail, "another writer has already done the work") + roundLimitClause(s) + missing
 	case result.NoTasks:
-		return "no group of files is worth rewriting"
+		return "shard 0 had no groups for this shard"
 	case result.NoResults:
-		return "no task results were given"
+		return "no task results were given; any delete files are left to compactor compact"
 	case result.AlreadyPublished:
 		if missing == "" && d.ShardRun != "" {
 			return "all results were already published; to compact again, use a run ID other than " + d.ShardRun

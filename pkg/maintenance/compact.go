@@ -61,8 +61,8 @@ type CompactOptions struct {
 	Shard *Shard
 	// Spark rewrites on the executors of the Spark Connect server that spark.remote names in Config.YAML.
 	Spark bool
-	// Remote passes the tasks to [Maintainer.Work], typically on other machines. It should return the results that it has
-	// even if it fails. Its context ends before results become too old to commit.
+	// Remote passes the tasks of a round, up to 2,000, to [Maintainer.Work], typically on other machines. It should return the
+	// results that it has even if it fails. Its context ends a minute after the deadline, or before results become too old to commit.
 	Remote func(context.Context, []Task) ([]TaskResult, error)
 }
 

@@ -21,12 +21,12 @@ type Task = distributed.Task
 type TaskResult = distributed.TaskResult
 
 // Shard identifies one process of a sharded compaction. The processes communicate only through files in
-// the table's metadata directory. A shard can safely be restarted. The groups of a shard that times out are left for the
-// next compaction, and the error wraps ErrPartial.
+// the table's metadata directory. A shard can safely be restarted. The groups of a shard that stops responding go to
+// the other shards.
 type Shard struct {
 	Run          string        // ID of the compaction; the same for all shards, and never reused
-	Index, Count int           // zero-based index and number of shards; shard 0 plans and publishes
-	Wait         time.Duration // timeout for the plan and, once shard 0 has done its tasks, for the other results
+	Index, Count int           // zero-based index and number of shards; shard 0 plans and commits
+	Wait         time.Duration // how long the other shards wait for shard 0 to start the next round
 }
 
 // Tasks plans a table as Compact does and returns one task per group. It does not acquire the claim. It
@@ -71,7 +71,8 @@ func (o PublishOptions) build() (runner.Step, error) { return action.Publish(o.R
 // orphan removal.
 //
 // A table that was planned in batches gets one snapshot per batch. Groups without a result are reported
-// as left. That is not an error, because results may be published in parts.
+// as left. That is not an error, because results may be published in parts. Once no group is left, Publish
+// converts equality deletes, as RewriteDeletes specified for Tasks.
 //
 // If a group has several results, the first successful one is used. Results that were already published
 // are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.

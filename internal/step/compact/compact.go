@@ -57,19 +57,19 @@ type Rewriter interface {
 	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error)
 }
 
+// Workers rewrite groups in other processes.
+type Workers interface {
+	// Slots returns how many groups the next round can rewrite concurrently.
+	Slots(ctx context.Context) (int, error)
+	// Rewrite returns an error or at least one result. Groups without a result remain for a later round.
+	Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error)
+}
+
 // Run compacts the branch that tbl presents. tbl may have been loaded without the claim: it only
 // determines whether there is work.
 func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.Table, o Options) (result.Step, error) {
 	c := New(commit.Begin(cfg, result.StepCompact, tbl), rewriter, o)
-	due, err := c.Plan(ctx, tbl)
-	switch {
-	case !due || err != nil:
-	case o.DryRun:
-		err = c.preview(ctx, tbl)
-	default:
-		err = c.Execute(ctx)
-	}
-	return c.End(ctx, err)
+	return c.End(ctx, c.RunOn(ctx, tbl, nil))
 }
 
 // Compaction moves through the batches of one table. Its exported methods let package distributed have
@@ -110,8 +110,17 @@ func (c *Compaction) End(ctx context.Context, err error) (result.Step, error) {
 	return c.session.End(ctx, err)
 }
 
-// Batch returns the plan of the current batch, or nil before the first.
-func (c *Compaction) Batch() *planner.Plan { return c.plan }
+// RunOn plans and executes the compaction. If workers is nil, this process rewrites the groups.
+func (c *Compaction) RunOn(ctx context.Context, tbl *table.Table, workers Workers) error {
+	c.rewrites.workers = workers
+	if due, err := c.Plan(ctx, tbl); !due || err != nil {
+		return err
+	}
+	if c.opts.DryRun {
+		return c.preview(ctx, tbl)
+	}
+	return c.execute(ctx)
+}
 
 // PlanOptions returns the options that reproduce the plan, regardless of this machine's disks.
 func (c *Compaction) PlanOptions() planner.Options { return c.opts.Plan }
@@ -186,9 +195,9 @@ func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 // maxPasses bounds how often one step surveys a table to which writers keep adding work.
 const maxPasses = 8
 
-// Execute commits the work of the current batch and of all later ones. Where batches divided a
+// execute commits the work of the current batch and of all later ones. Where batches divided a
 // partition, further passes combine what they left over, so that the next run has nothing to do.
-func (c *Compaction) Execute(ctx context.Context) error {
+func (c *Compaction) execute(ctx context.Context) error {
 	if err := c.executeBatch(ctx); err != nil {
 		return err
 	}
@@ -209,20 +218,6 @@ func (c *Compaction) Execute(ctx context.Context) error {
 		commitsBefore = c.Tally.Commits()
 		c.startPass(o)
 	}
-}
-
-// ExecuteWithoutGroups is like Execute after ForEachBatch has found no group. It commits the work that
-// is never distributed: changes to delete files, and the repair of manifests.
-func (c *Compaction) ExecuteWithoutGroups(ctx context.Context) error {
-	if !c.plan.IsBatch() {
-		return c.Execute(ctx)
-	}
-
-	c.startPass(c.opts.Plan) // The search for groups has passed over the batches with other work.
-	if err := c.finishPass(ctx); err != nil {
-		return err
-	}
-	return c.Conclude()
 }
 
 // Conclude sets the final status. It returns an error if anything failed or was skipped.

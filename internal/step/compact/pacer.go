@@ -26,6 +26,9 @@ const (
 	// rewriteTimeDivisor reserves a quarter of a round for the rewrite. If planning and committing take
 	// more than the rest, smaller rounds would not be much shorter, but there would be many more.
 	rewriteTimeDivisor = 4
+
+	// MaxRoundTasks limits a distributed round. A task adds about 1 KB to a Spark statement.
+	MaxRoundTasks = 2000
 )
 
 // workload is the size of a rewrite. Its duration grows with both the bytes and the files.
@@ -66,6 +69,9 @@ func (p *pacer) observe(groups []planner.Group, rewriteTime, total time.Duration
 // least one. contended means that other writers have invalidated work, which short rounds make less likely.
 func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 	o := p.opts
+	if o.Distributed {
+		groups = groups[:min(len(groups), MaxRoundTasks)]
+	}
 	if p.maxHold == 0 && o.TimeLeft == nil {
 		return len(groups)
 	}
@@ -86,12 +92,15 @@ func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 	if !o.blocksWriters() {
 		n = max(n, o.Parallel) // A shorter round would only leave cores idle.
 	}
+	if o.Distributed && n < len(groups) {
+		n -= n % max(1, o.Parallel) // Most workers would wait for the remainder.
+	}
 	return p.fitOnDisk(groups[:min(n, len(groups))])
 }
 
 // fitOnDisk returns how many leading groups can share the temporary storage, and at least one.
 func (p *pacer) fitOnDisk(groups []planner.Group) int {
-	if p.opts.Sort.SpillBytes == 0 || p.opts.Parallel <= 1 {
+	if p.opts.Sort.SpillBytes == 0 || p.opts.Parallel <= 1 || p.opts.Distributed {
 		return len(groups)
 	}
 

@@ -91,3 +91,14 @@ func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 		require.Equal(t, want, p.roundSize(slices.Repeat([]planner.Group{sortedGroup(100)}, 6), false))
 	}
 }
+
+func TestPacer_DistributedRounds(t *testing.T) {
+	groups := uniformGroups(100_000, 2, 512<<20)
+	o := Options{Distributed: true, Parallel: 100}
+	unlimited, p := newPacer(o, 0), newPacer(o, 15*time.Second)
+	require.Equal(t, MaxRoundTasks, unlimited.roundSize(groups, false))
+	require.Equal(t, 100, p.roundSize(groups, false), "one group for each worker")
+
+	p.observe(groups[:100], 2*time.Minute, 2*time.Minute)
+	require.Equal(t, 200, p.roundSize(groups, false), "250 groups would fit, but leave half of the workers idle")
+}

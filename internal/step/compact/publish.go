@@ -27,6 +27,7 @@ func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner
 	return func(yield func(Batch, error) bool) {
 		// The reproduced plan skips the same files as the original, and they have been reported.
 		c.closeBatches()
+		c.opts.Plan = o
 		for c.batches = tableplan.NewBatches(o, c.opts.TempDir); c.batches.More(); {
 			plan, err := c.batches.Next(ctx, base)
 			if err != nil {
@@ -52,6 +53,10 @@ type Batch struct {
 // It returns ErrAlreadyPublished if all outputs are live, and ErrSkipped if other writers have
 // invalidated all groups.
 func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, results []engine.Result, plannedAt time.Time) error {
+	results, err := c.Tally.filterSucceeded(results)
+	if err != nil || len(results) == 0 {
+		return err
+	}
 	for _, r := range results {
 		c.plan.Loader.Watch(r.Outputs)
 	}
@@ -69,15 +74,25 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 		return ErrAlreadyPublished
 	}
 
-	err = c.session.RunOnce(ctx, commit.ClaimCommit, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	return c.session.RunOnce(ctx, commit.ClaimCommit, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 		r.UseEarlierFiles(outputSizes(results), plannedAt)
 		checked, err := checkRewrite(ctx, c, base, r, slices.Clone(results))
 		return publishedCommit{rewriteCommit: checked, submitted: results}, err
 	})
-	if err != nil {
-		return err
+}
+
+// PublishDeletes converts and merges the delete files of the current batch, as the reproduced plan specifies. It does
+// not while results are outstanding, which new position deletes could invalidate.
+func (c *Compaction) PublishDeletes(ctx context.Context) error {
+	if len(c.Tally.left) == 0 {
+		return c.executeDeletes(ctx)
 	}
-	return c.executeDeletes(ctx)
+
+	const note = "equality deletes were not converted, because groups are left; publish their results, or run compactor compact"
+	if rep := &c.session.Result; c.opts.Plan.ConvertDeletes && c.plan.Live.EqualityFiles > 0 && !slices.Contains(rep.Notes, note) {
+		rep.Notes = append(rep.Notes, note)
+	}
+	return nil
 }
 
 // outputSizes returns the recorded size of each output, by path.

@@ -25,6 +25,7 @@ import (
 type rewriteRounds struct {
 	compaction *Compaction
 	pacer      pacer
+	workers    Workers // nil if this process rewrites the groups
 
 	replanned bool // the plan is no longer the one from before the first round
 	contended bool // another writer has invalidated a rewritten group
@@ -68,6 +69,11 @@ func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 // Prepare rewrites and checks as many groups as fit into one round. It returns nil if no group succeeded.
 func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
 	c := w.compaction
+	if w.workers != nil {
+		if w.pacer.opts.Parallel, err = w.workers.Slots(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if r.Table == nil {
 		if r.Table, err = c.session.Reload(ctx); err != nil {
 			return nil, err
@@ -98,11 +104,14 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 			groups = c.plan.Groups[len(c.plan.Groups)-1:]
 		}
 		started := time.Now()
-		results, err := c.rewriter.Rewrite(ctx, tbl, r.Files, groups)
+		results, err := w.rewrite(ctx, r, groups)
 		if err != nil {
 			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.session.Name(), err)
 		}
 		rewriteTime := time.Since(started)
+		if len(results) < len(groups) {
+			groups = slices.DeleteFunc(slices.Clone(groups), func(g planner.Group) bool { return !hasResult(results, g) })
+		}
 
 		if err := r.CheckNotExpired(ctx, failuresOf(results)...); err != nil {
 			return nil, err
@@ -125,6 +134,20 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	return nil, nil
 }
 
+func (w *rewriteRounds) rewrite(ctx context.Context, r *commit.Round, groups []planner.Group) ([]engine.Result, error) {
+	if w.workers == nil {
+		return w.compaction.rewriter.Rewrite(ctx, r.Table, r.Files, groups)
+	}
+	started := time.Now()
+	results, err := w.workers.Rewrite(ctx, r.Table, groups)
+	r.UseEarlierFiles(outputSizes(results), started)
+	return results, err
+}
+
+func hasResult(results []engine.Result, g planner.Group) bool {
+	return slices.ContainsFunc(results, func(r engine.Result) bool { return r.Group.ID == g.ID })
+}
+
 func failuresOf(results []engine.Result) (failures []error) {
 	for _, r := range results {
 		if r.Err != nil {
@@ -142,7 +165,7 @@ func errorsOf(skipped []engine.SkippedFile) (errs []error) {
 	return errs
 }
 
-// roundCommit is a rewriteCommit whose groups this process rewrote.
+// roundCommit is a rewriteCommit whose groups were rewritten during the round.
 type roundCommit struct {
 	*rewriteCommit
 
@@ -210,8 +233,12 @@ func (w *roundCommit) requeue(ctx context.Context) error {
 	return nil
 }
 
-// Unused adds the outputs of dropped groups, which only this round knows.
+// Unused adds the outputs of dropped groups, which only this round knows. The outputs of workers are left to orphan
+// removal, because a result could name any file.
 func (w *roundCommit) Unused(superseded []string) []string {
+	if w.compaction.opts.Distributed {
+		return w.rewriteCommit.Unused(superseded)
+	}
 	unused := slices.Clone(superseded)
 	for _, r := range w.dropped {
 		unused = append(unused, manifest.Paths(r.Outputs)...)
@@ -331,9 +358,7 @@ func (w *rewriteCommit) Unused(superseded []string) []string {
 	return withoutCommitted(slices.Clone(superseded), engine.Changes(w.results, w.rowCheck), &w.manifests)
 }
 
-func (w *rewriteCommit) wasDropped(g planner.Group) bool {
-	return slices.ContainsFunc(w.dropped, func(r engine.Result) bool { return r.Group.ID == g.ID })
-}
+func (w *rewriteCommit) wasDropped(g planner.Group) bool { return hasResult(w.dropped, g) }
 
 // withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
 func withoutCommitted(paths []string, changes manifest.FileChanges, manifests *manifest.Replacement) []string {

@@ -79,7 +79,7 @@ func (o Options) sortLimit() sortLimit {
 }
 
 // hasFrequentDeletes reports whether other writers are likely to invalidate a group while it is sorted.
-// A distributed run has no second round in which to split that group, so it must start small. Upserts
+// Position deletes cannot be rebased onto the outputs of a worker, so its groups start small. Upserts
 // do not count, because their equality deletes also apply to the outputs.
 func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 	commits := 0

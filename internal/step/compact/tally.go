@@ -49,8 +49,8 @@ func SkipReasons(name string, files []engine.SkippedFile) []planner.Skip {
 	return engine.SkipReasons(files, func(err error) string { return check.Suggest(err, name).Error() })
 }
 
-// Fail records a group that could not be rewritten.
-func (t *Tally) Fail(g planner.Group, err error) {
+// failGroup records a group that could not be rewritten.
+func (t *Tally) failGroup(g planner.Group, err error) {
 	reason := check.Suggest(err, t.session.Name()).Error()
 	t.fail(planner.Skip{Subject: "group " + g.ID, Reason: reason, Files: len(g.Files), Bytes: g.Bytes}, err)
 	t.Leave(g)
@@ -150,7 +150,7 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 		case r.Err == nil:
 			succeeded = append(succeeded, r)
 		case !errors.Is(r.Err, datafile.ErrUnsupported):
-			t.Fail(r.Group, r.Err)
+			t.failGroup(r.Group, r.Err)
 			log.Error().Err(r.Err).Msg("group was not rewritten")
 		case len(r.Skipped) == 0: // Otherwise, all of the group's files were reported above.
 			reason := check.Suggest(r.Err, t.session.Name()).Error()

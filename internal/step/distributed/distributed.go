@@ -1,23 +1,21 @@
 // Package distributed splits a compaction into tasks that other processes rewrite, and commits their
-// results. Workers take no claim and commit nothing. The process that publishes reproduces the plan,
-// checks every result against it, and holds the claim only for the commit.
+// results. Workers take no claim and commit nothing. The process that commits checks every result
+// against its own plan, and holds the claim only for the commit.
 // docs/adr/0009-workers-rewrite-one-process-commits.md explains the design.
 //
-// [Tasks], [Work] and [Publish] are the three stages. [Remote] and [RunShard] combine them.
+// [Remote] and [RunShard] distribute the rounds of package compact. [Tasks], [Work] and [Publish] are
+// the stages of a single round, for a scheduler that compactor does not call.
 package distributed
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
-	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
-	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
@@ -41,6 +39,7 @@ type coordinator struct {
 func newCoordinator(o Options, step string, tbl *table.Table) *coordinator {
 	o.Compact.Plan.Now = cmp.Or(o.Compact.Plan.Now, time.Now().UTC()) // Publishing must replan with the same time.
 	o.Compact.Distributed = true
+	o.Compact.ClaimOnlyCommits = true
 	s := commit.Begin(o.Commit, step, tbl)
 	return &coordinator{opts: o, session: s, compaction: compact.New(s, o.Rewriter, o.Compact)}
 }
@@ -54,41 +53,6 @@ func Tasks(ctx context.Context, o Options, tbl *table.Table) ([]Task, result.Ste
 	return tasks, rep, err
 }
 
-// Remote plans a table, calls work to run the tasks, and publishes the results.
-func Remote(ctx context.Context, o Options, tbl *table.Table, work func(context.Context, []Task) ([]TaskResult, error)) (result.Step, error) {
-	c := newCoordinator(o, result.StepCompact, tbl)
-	return c.compaction.End(ctx, c.runRemote(ctx, tbl, work))
-}
-
-func (c *coordinator) runRemote(ctx context.Context, current *table.Table, work func(context.Context, []Task) ([]TaskResult, error)) error {
-	tasks, err := c.planTasks(ctx, current)
-	if err != nil {
-		return err
-	}
-	if len(tasks) == 0 {
-		return c.runWithoutTasks(ctx)
-	}
-	defer c.removeFileLists(ctx, current, tasks)
-
-	deadline := tasks[0].Plan.Now.Add(gc.MinOrphanAge - publishMargin)
-	limited, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("timed out because uncommitted outputs could be removed as orphans"))
-	defer cancel()
-	results, err := work(limited, tasks)
-	if err != nil && (len(results) == 0 || ctx.Err() != nil) {
-		return err
-	}
-
-	// Add a failure for every task. It takes effect only for tasks that have no real result.
-	reason := "no result was returned: the worker timed out or was killed, possibly for running out of memory"
-	if err != nil {
-		reason = err.Error()
-	}
-	for _, t := range tasks {
-		results = append(results, TaskResult{Task: t, Error: reason})
-	}
-	return c.publish(ctx, current, results)
-}
-
 // planTasks returns the tasks that are due. If nothing is due, it concludes the step.
 func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
 	due, err := c.compaction.Plan(ctx, tbl)
@@ -97,17 +61,10 @@ func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 	}
 
 	tasks := []Task{}
-	layout := layoutDigest(tbl)
 	err = c.compaction.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
-		first := len(tasks)
-		for _, g := range plan.Groups {
-			tasks = append(tasks, Task{
-				Version: c.opts.Commit.Version, Table: tbl.Identifier(), Branch: branchview.Label(tbl),
-				Metadata: tbl.MetadataLocation(), Snapshot: tbl.CurrentSnapshot().SnapshotID, Layout: layout,
-				Plan: c.compaction.PlanOptions(), Group: g.ID, Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
-			})
-		}
-		return writeFileLists(ctx, tbl, tasks[first:], plan.Groups)
+		batch, err := c.newTasks(ctx, tbl, plan.Groups)
+		tasks = append(tasks, batch...)
+		return err
 	})
 	if err != nil {
 		c.removeFileLists(ctx, tbl, tasks)
@@ -116,13 +73,15 @@ func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 	return tasks, nil
 }
 
-// runWithoutTasks does any work that is never distributed.
-func (c *coordinator) runWithoutTasks(ctx context.Context) error {
-	switch {
-	case c.session.IsConcluded():
-		return nil
-	case c.compaction.Batch() == nil: // Another shard made the plan.
-		return c.session.Conclude(outcome.NothingToDo, result.NoTasks)
+// newTasks returns one task per group, even if it fails to write their file lists.
+func (c *coordinator) newTasks(ctx context.Context, tbl *table.Table, groups []planner.Group) (tasks []Task, err error) {
+	layout := layoutDigest(tbl)
+	for _, g := range groups {
+		tasks = append(tasks, Task{
+			Version: c.opts.Commit.Version, Table: tbl.Identifier(), Branch: branchview.Label(tbl),
+			Metadata: tbl.MetadataLocation(), Snapshot: tbl.CurrentSnapshot().SnapshotID, Layout: layout,
+			Plan: c.compaction.PlanOptions(), Group: g.ID, Files: len(g.Files), Bytes: g.Bytes, Rewrite: c.opts.Rewrite,
+		})
 	}
-	return c.compaction.ExecuteWithoutGroups(ctx)
+	return tasks, writeFileLists(ctx, tbl, tasks, groups)
 }

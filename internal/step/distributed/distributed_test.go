@@ -208,3 +208,23 @@ func TestWorkLeft_MissingResults(t *testing.T) {
 		}
 	}
 }
+
+func TestPublish_RewriteDeletes(t *testing.T) {
+	for _, convert := range []bool{true, false} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(3)
+		f.DeleteKeys(2, 5)
+		rows := tabletest.Rows(t, f.Load())
+		tasks, err := f.Tasks(steptest.OneGroupPerFile(maintenance.CompactOptions{RewriteAll: true, MaxFiles: 2, RewriteDeletes: &convert}))
+		require.NoError(t, err)
+		require.Len(t, tasks, 2)
+
+		for i, task := range tasks {
+			rep, err := f.Apply(maintenance.PublishOptions{Results: []distributed.TaskResult{f.WorkOn(f.Load(), task)}})
+			require.NoError(t, err)
+			require.Equal(t, convert && i == 0, strings.Contains(strings.Join(rep.Notes, "\n"), "equality deletes were not converted"))
+			require.Equal(t, convert && i == 1, rep.DeletesConverted == 1)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		}
+	}
+}

@@ -76,26 +76,29 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		if err != nil {
 			return err
 		}
-		succeeded, later, err := c.loadResults(ctx, base, batch, results)
+		loaded, later, err := c.loadResults(ctx, base, batch.Plan.Groups, results)
+		if err == nil && len(later) > 0 && batch.IsLast {
+			return later[0].mismatchError()
+		}
 		if err == nil {
 			err = c.leaveGroupsWithoutResult(ctx, current, batch.Plan, results)
 		}
-		if results = later; err == nil && len(succeeded) > 0 && batch.Plan.IsBatch() {
+		if results = later; err == nil && len(loaded) > 0 && batch.Plan.IsBatch() {
 			current, err = s.Reload(ctx)
 		}
 		if err != nil {
 			return err
 		}
-		if len(succeeded) == 0 {
-			continue
-		}
 
-		switch err := c.compaction.Publish(ctx, current, base, succeeded, origin.Plan.Now); {
+		switch err := c.compaction.Publish(ctx, current, base, loaded, origin.Plan.Now); {
 		case errors.Is(err, compact.ErrAlreadyPublished):
 			alreadyPublished = true
 		case errors.Is(err, outcome.ErrSkipped) && batch.Plan.IsBatch(): // The other batches may still be valid.
-			c.compaction.Tally.Skip(planner.Skip{Subject: "batch of " + succeeded[0].Group.ID, Reason: err.Error()})
+			c.compaction.Tally.Skip(planner.Skip{Subject: "batch of " + loaded[0].Group.ID, Reason: err.Error()})
 		case err != nil:
+			return err
+		}
+		if err := c.compaction.PublishDeletes(ctx); err != nil {
 			return err
 		}
 	}
@@ -154,48 +157,44 @@ func selectResults(results []TaskResult, origin Task) (selected []TaskResult, er
 	return selected, nil
 }
 
-// loadResults validates the results of a batch and reads their outputs. It returns the groups that
-// succeeded, and the results that belong to later batches.
+// loadResults validates the results of the planned groups and reads their outputs. It also returns the
+// results of other groups.
 func (c *coordinator) loadResults(
-	ctx context.Context, base *table.Table, batch compact.Batch, results []TaskResult,
-) (succeeded []engine.Result, later []TaskResult, err error) {
-	groups := make(map[string]planner.Group, len(batch.Plan.Groups))
-	for _, g := range batch.Plan.Groups {
+	ctx context.Context, base *table.Table, planned []planner.Group, results []TaskResult,
+) (loaded []engine.Result, others []TaskResult, err error) {
+	groups := make(map[string]planner.Group, len(planned))
+	for _, g := range planned {
 		groups[g.ID] = g
 	}
 
-	var done []TaskResult
+	var own []TaskResult
 	for _, r := range results {
-		g, planned := groups[r.Group]
-		if !planned {
-			later = append(later, r)
+		g, isPlanned := groups[r.Group]
+		if !isPlanned {
+			others = append(others, r)
 			continue
 		}
 		if err := r.checkGroup(g); err != nil {
 			return nil, nil, err
 		}
-
-		if !r.Succeeded {
-			c.compaction.Tally.Fail(g, errors.New(cmp.Or(r.Error, "no outputs: the task was not run by compactor work")))
-			continue
-		}
-		if r.Checksum != r.computeChecksum() {
+		if r.Succeeded && r.Checksum != r.computeChecksum() {
 			return nil, nil, fmt.Errorf("the result of %s was modified after compactor work wrote it: %w", r.Group, outcome.ErrSkipped)
 		}
 		c.compaction.Tally.Skip(r.Skipped...)
-		done = append(done, r)
-	}
-	if len(later) > 0 && batch.IsLast {
-		return nil, nil, later[0].mismatchError()
+		own = append(own, r)
 	}
 
-	succeeded = make([]engine.Result, len(done))
-	err = parallel.ForEach(ctx, parallel.Requests, done, func(ctx context.Context, i int, r TaskResult) error {
+	loaded = make([]engine.Result, len(own))
+	err = parallel.ForEach(ctx, parallel.Requests, own, func(ctx context.Context, i int, r TaskResult) error {
+		if !r.Succeeded {
+			loaded[i] = engine.Result{Group: groups[r.Group], Err: errors.New(cmp.Or(r.Error, "no outputs: the task was not run by compactor work"))}
+			return nil
+		}
 		outputs, err := readOutputs(ctx, base, r)
-		succeeded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Ordered)
+		loaded[i] = engine.NewResult(r.rewrittenPart(groups[r.Group]), outputs, r.Ordered)
 		return err
 	})
-	return succeeded, later, err
+	return loaded, others, err
 }
 
 // readOutputs returns the live data files in a result's manifests, including their column statistics.

@@ -1,24 +1,22 @@
 package distributed
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/twmb/avro"
-	"github.com/twmb/avro/ocf"
+	"github.com/google/uuid"
+	"golang.org/x/sync/errgroup"
 
-	"compactor/internal/backoff"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
 	"compactor/internal/textfmt"
 )
 
@@ -42,197 +40,217 @@ func (s Shard) Validate() error {
 	return nil
 }
 
-// shardPollInterval is how often a shard checks for another shard's file.
-const shardPollInterval = 2 * time.Second
+const (
+	// shardPollInterval is how often a shard reads another shard's file.
+	shardPollInterval = 500 * time.Millisecond
+	// maxShardSilence is how long a round waits for a shard that sends no heartbeat.
+	maxShardSilence      = 20 * time.Second
+	heartbeatsPerSilence = 4
+)
 
-// RunShard runs one shard. Shard 0 also plans and publishes.
+// silence is shorter than Wait, so that the other shards outlast the wait for a dead shard.
+func (s Shard) silence() time.Duration { return min(maxShardSilence, s.Wait/2) }
+
+// shardRound is the file that shard 0 replaces for every round, and when it ends.
+type shardRound struct {
+	ID               string         // unique, even if shard 0 is restarted
+	Tasks            map[int][]Task // by shard
+	Total            int
+	Ended, Succeeded bool
+}
+
+// shardStatus is the file with which another shard responds to every round, even if it has no tasks.
+type shardStatus struct {
+	Round     string
+	Heartbeat int64 // only its changes matter, so clocks need not agree
+	Results   []TaskResult
+	Done      bool
+}
+
+// shardProcess is a running shard. Shard 0 uses it as its Scheduler.
+type shardProcess struct {
+	coordinator *coordinator
+	shard       Shard
+	files       shardFiles
+
+	round    shardRound // the latest
+	isAbsent []bool     // by shard
+}
+
+// RunShard runs one shard. Shard 0 also plans and commits.
 func RunShard(ctx context.Context, o Options, tbl *table.Table, s Shard) (result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
 	c.session.Result.Distribution.ShardRun = s.Run
-	return c.compaction.End(ctx, c.runShard(ctx, tbl, s))
+	files := shardFiles{tbl, tbl.Location() + "/metadata/compactor-" + s.Run + "-"}
+	p := &shardProcess{coordinator: c, shard: s, files: files, isAbsent: make([]bool, s.Count)}
+	if s.Index == 0 {
+		return c.compaction.End(ctx, p.lead(ctx, tbl))
+	}
+	return c.compaction.End(ctx, p.follow(ctx))
 }
 
-func (c *coordinator) runShard(ctx context.Context, tbl *table.Table, s Shard) error {
-	files := shardFiles{tbl, tbl.Location() + "/metadata/compactor-" + s.Run + "-"}
-
-	// Shard 0 writes the plan once, so that every shard uses the same plan even after a restart.
-	plan := shardPlan{Count: s.Count}
-	if err := files.read(ctx, "tasks", &plan); s.Index == 0 && store.MayBeAbsent(err) {
-		plan.Tasks, err = c.planTasks(ctx, tbl)
-		if err == nil || errors.Is(err, outcome.ErrSkipped) { // An empty plan lets the other shards exit.
-			err = errors.Join(err, files.write(ctx, "tasks", plan))
-		}
-		if err != nil {
-			return err
-		}
-	} else if err := files.await(ctx, "tasks", &plan, time.Now().Add(s.Wait)); err != nil {
+// lead compacts the table. If it is interrupted, the other shards wait for its restart.
+func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
+	c := p.coordinator
+	if err := p.files.read(ctx, roundName, &p.round); err != nil && !store.MayBeAbsent(err) {
 		return err
 	}
-	if plan.Count != s.Count {
-		return fmt.Errorf("run %s was planned for %s, not %d: %w", s.Run, textfmt.Count(plan.Count, "shard"), s.Count, outcome.ErrSkipped)
-	}
-	tasks := plan.Tasks
-	if len(tasks) == 0 {
-		return c.runWithoutTasks(ctx)
+	if p.round.Succeeded {
+		return c.session.Conclude(outcome.NothingToDo, result.AlreadyPublished)
 	}
 
-	// A restarted shard reuses the results that it has already written.
-	var own []TaskResult
-	if err := files.read(ctx, resultsName(s.Index), &own); store.MayBeAbsent(err) {
-		var assigned []Task
-		for i := s.Index; i < len(tasks); i += s.Count {
-			assigned = append(assigned, tasks[i])
-		}
-		err := Work(ctx, c.opts, tbl, assigned, func(r TaskResult) error {
-			own = append(own, r)
-			return nil
-		})
-		if err == nil {
-			err = files.write(ctx, resultsName(s.Index), own)
-		}
-		if err != nil {
-			return err
-		}
-	} else if err != nil {
+	err := c.compaction.RunOn(ctx, tbl, remoteWorkers{c, p})
+	if ctx.Err() != nil {
 		return err
 	}
-	if s.Index > 0 {
-		return c.summarizeShard(own, len(tasks))
-	}
-
-	others, err := c.awaitResults(ctx, files, s, tasks)
-	if err != nil {
-		return err
-	}
-	err = c.publish(ctx, tbl, append(own, others...))
-	if final := err == nil || errors.Is(err, outcome.ErrPartial) || errors.Is(err, outcome.ErrSkipped); final {
-		c.removeFileLists(ctx, tbl, tasks) // After other errors, restarted shards may need them.
+	if err := p.files.write(ctx, roundName, shardRound{Ended: true, Succeeded: err == nil}); err != nil {
+		c.session.Log.Warn().Err(err).Msg("cannot tell the other shards to exit")
 	}
 	return err
 }
 
-// awaitResults collects the other shards' results. The tasks of a shard that times out count as failed.
-func (c *coordinator) awaitResults(ctx context.Context, files shardFiles, s Shard, tasks []Task) (all []TaskResult, err error) {
-	deadline := time.Now().Add(s.Wait)
-	for i := 1; i < s.Count; i++ {
-		var others []TaskResult
-		if err := files.await(ctx, resultsName(i), &others, deadline); err != nil {
-			if ctx.Err() != nil {
-				return nil, err
-			}
-			c.session.Log.Warn().Err(err).Int("shard", i).Msg("publishing without this shard")
-			for n := i; n < len(tasks); n += s.Count {
-				others = append(others, TaskResult{Task: tasks[n], Error: fmt.Sprintf("shard %d of %d: %v", i, s.Count, err)})
-			}
+// Slots also readmits the absent shards that have responded to the latest round.
+func (p *shardProcess) Slots(ctx context.Context) (slots int, _ error) {
+	for i := range p.isAbsent {
+		var status shardStatus
+		if p.isAbsent[i] && p.files.read(ctx, resultsName(i), &status) == nil {
+			p.isAbsent[i] = status.Round != p.round.ID || !status.Done
 		}
-		all = append(all, others...)
-	}
-	return all, nil
-}
-
-// shardPlan is the plan that shard 0 writes for all shards.
-type shardPlan struct {
-	Count int    `json:"of"`
-	Tasks []Task `json:"tasks"`
-}
-
-// summarizeShard completes the report of a shard that does not publish.
-func (c *coordinator) summarizeShard(own []TaskResult, total int) error {
-	failed := 0
-	for _, r := range own {
-		if r.Error != "" {
-			failed++
+		if !p.isAbsent[i] {
+			slots += max(1, p.coordinator.opts.Compact.Parallel)
 		}
 	}
+	return slots, nil
+}
 
-	s := c.session
-	s.Result.Groups = total
-	s.Result.Distribution.ShardTasks = len(own)
-	s.Result.Distribution.ShardFailures = failed
-	if failed > 0 {
-		return s.ConcludeWithError(result.ShardFinished, fmt.Errorf("%d of %s failed: %w", failed, textfmt.Count(len(own), "group"), outcome.ErrPartial))
+// Run deals the tasks to the shards that are present, starting with shard 0.
+func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, error) {
+	p.round = shardRound{ID: uuid.NewString(), Tasks: map[int][]Task{}, Total: len(tasks)}
+	for i := 0; len(tasks) > 0; i = (i + 1) % p.shard.Count {
+		if !p.isAbsent[i] {
+			p.round.Tasks[i] = append(p.round.Tasks[i], tasks[0])
+			tasks = tasks[1:]
+		}
+	}
+	if err := p.files.write(ctx, roundName, p.round); err != nil {
+		return nil, err
+	}
+
+	results := make([][]TaskResult, p.shard.Count)
+	errs := make([]error, p.shard.Count)
+	var others sync.WaitGroup
+	for i := range p.round.Tasks {
+		if i > 0 {
+			others.Go(func() { results[i], errs[i] = p.awaitResults(ctx, i) })
+		}
+	}
+	ownErr := p.work(ctx, func(r TaskResult) { results[0] = append(results[0], r) })
+	others.Wait()
+
+	rep := &p.coordinator.session.Result
+	for i, err := range errs {
+		if err != nil {
+			p.isAbsent[i] = true
+			rep.Notes = append(rep.Notes, fmt.Sprintf("continued without shard %d of %d: %v", i, p.shard.Count, err))
+		}
+	}
+	return slices.Concat(results...), cmp.Or(ownErr, errReassign)
+}
+
+// awaitResults returns the results that a shard has reported when it is done or its heartbeats stop.
+func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResult, error) {
+	var latest shardStatus
+	for !latest.Done {
+		status, err := await(ctx, p.files, resultsName(index), p.shard.silence(), func(s shardStatus) bool {
+			return s.Round == p.round.ID && s.Heartbeat != latest.Heartbeat
+		})
+		if err != nil {
+			return latest.Results, err
+		}
+		latest = status
+	}
+	return latest.Results, nil
+}
+
+// work runs this shard's tasks of the round. A task that is interrupted has no result.
+func (p *shardProcess) work(ctx context.Context, done func(TaskResult)) error {
+	current, err := p.coordinator.session.Reload(ctx)
+	if err != nil {
+		return err
+	}
+	return Work(ctx, p.coordinator.opts, current, p.round.Tasks[p.shard.Index], func(r TaskResult) error {
+		if ctx.Err() == nil {
+			done(r)
+		}
+		return nil
+	})
+}
+
+// follow responds to rounds until shard 0 has ended or the deadline has passed.
+func (p *shardProcess) follow(ctx context.Context) error {
+	s := p.coordinator.session
+	isNew := func(r shardRound) bool { return r.ID != "" && r.ID != p.round.ID }
+	for {
+		next, err := await(ctx, p.files, roundName, p.shard.Wait, func(r shardRound) bool {
+			return isNew(r) || r.Ended || s.Config().BeforeRound() != nil
+		})
+		if err != nil {
+			return fmt.Errorf("wait for shard 0: %w", err)
+		}
+		if !isNew(next) {
+			break
+		}
+
+		p.round = next
+		s.Result.Groups += next.Total
+		if err := p.respond(ctx); err != nil && !errors.Is(err, errRoundTimeout) {
+			return err
+		}
+	}
+
+	switch d := s.Result.Distribution; {
+	case d.ShardTasks == 0:
+		return s.Conclude(outcome.NothingToDo, result.NoTasks)
+	case d.ShardFailures > 0:
+		return s.ConcludeWithError(result.ShardFinished, fmt.Errorf("%d of %s failed: %w", d.ShardFailures, textfmt.Count(d.ShardTasks, "group"), outcome.ErrPartial))
 	}
 	return s.Conclude(outcome.Done, result.ShardFinished)
 }
 
-func resultsName(index int) string { return fmt.Sprintf("results-%d", index) }
+// respond runs the tasks of a round and sends heartbeats. It stops if shard 0 has continued without this shard.
+func (p *shardProcess) respond(ctx context.Context) error {
+	var working errgroup.Group
+	defer working.Wait() //nolint:errcheck // The work is canceled, or its error has been returned.
+	limited, cancel := p.coordinator.opts.roundContext(ctx)
+	defer cancel()
+	results := make(chan TaskResult, len(p.round.Tasks[p.shard.Index]))
+	working.Go(func() error {
+		defer close(results)
+		return p.work(limited, func(r TaskResult) { results <- r })
+	})
 
-// shardFiles reads and writes the files that shards exchange. Each is an Avro file containing one JSON
-// string, because some object stores restrict the file types in a table's metadata directory. Orphan
-// removal deletes them. Storage is reopened for each file, because credentials may expire in between.
-type shardFiles struct {
-	table  *table.Table
-	prefix string
-}
+	counts := &p.coordinator.session.Result.Distribution
+	heartbeats := time.Tick(p.shard.silence() / heartbeatsPerSilence)
+	for status := (shardStatus{Round: p.round.ID}); !status.Done; {
+		select {
+		case r, ok := <-results:
+			if status.Done = !ok; ok {
+				status.Results = append(status.Results, r)
+				counts.ShardTasks++
+				counts.ShardFailures += min(1, len(r.Error))
+				continue
+			}
+		case <-heartbeats:
+			var current shardRound
+			if p.files.read(ctx, roundName, &current) == nil && current.ID != p.round.ID {
+				return nil
+			}
+		}
 
-var stringSchema = avro.MustParse(`"string"`)
-
-func (s shardFiles) path(name string) string { return s.prefix + name + ".avro" }
-
-func (s shardFiles) write(ctx context.Context, name string, v any) error {
-	files, err := tableio.Open(ctx, s.table)
-	if err != nil {
-		return err
-	}
-
-	var file bytes.Buffer
-	payload, err := json.Marshal(v)
-	if err == nil {
-		err = encodeAvroString(&file, string(payload))
-	}
-	if err == nil {
-		err = files.WriteFile(s.path(name), file.Bytes())
-	}
-	if err != nil {
-		return fmt.Errorf("write %s: %w", s.path(name), err)
-	}
-	return nil
-}
-
-func encodeAvroString(w io.Writer, payload string) error {
-	out, err := ocf.NewWriter(w, stringSchema, ocf.WithCodec(ocf.DeflateCodec(-1)))
-	if err != nil {
-		return err //nolint:wrapcheck // The caller adds the path.
-	}
-	return errors.Join(out.Encode(&payload), out.Close())
-}
-
-func (s shardFiles) read(ctx context.Context, name string, into any) error {
-	files, err := tableio.Open(ctx, s.table)
-	if err != nil {
-		return err
-	}
-	f, err := files.Open(s.path(name))
-	if err != nil {
-		return fmt.Errorf("read: %w", err) // The error includes the path.
-	}
-
-	var payload string
-	in, err := ocf.NewReader(f)
-	if err == nil {
-		err = errors.Join(in.Decode(&payload), in.Close())
-	}
-	if err == nil {
-		err = json.Unmarshal([]byte(payload), into)
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("read %s: %w", s.path(name), err)
-	}
-	return nil
-}
-
-// await polls until it can read a file from another shard, or until the deadline.
-func (s shardFiles) await(ctx context.Context, name string, into any, deadline time.Time) error {
-	for {
-		err := s.read(ctx, name, into)
-		if !store.MayBeAbsent(err) {
+		status.Heartbeat = time.Now().UnixNano()
+		if err := p.files.write(ctx, resultsName(p.shard.Index), status); err != nil {
 			return err
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("timed out waiting for another shard: %w", err)
-		}
-		if err := backoff.Wait(ctx, shardPollInterval); err != nil {
-			return fmt.Errorf("wait for %s: %w", s.path(name), err)
-		}
 	}
+	return working.Wait() //nolint:wrapcheck // The error comes from work.
 }

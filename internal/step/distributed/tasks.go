@@ -12,7 +12,6 @@ import (
 	"path"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -26,9 +25,6 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/tablename"
 )
-
-// publishMargin is the time reserved for the commit before remote results could be removed as orphans.
-const publishMargin = time.Hour
 
 // Task identifies one group of a plan. The group's files are listed in the table's metadata directory, so
 // the size of a Task does not depend on them. It contains no credentials, and must not be modified.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -41,11 +40,6 @@ func TestDistributed_RewritesGigabyte(t *testing.T) {
 	start := h.load("t").CurrentSnapshot()
 	t.Logf("%s files, %s bytes, %s deleted rows", start.Summary.Properties["total-data-files"], start.Summary.Properties["total-files-size"], start.Summary.Properties["total-position-deletes"])
 
-	sum := func(query string) (s string) {
-		sql := strings.ReplaceAll("SELECT count(*), sum(cast(xxhash64(id, k, s, d, p) AS DECIMAL(38))) FROM ("+query+")", "{t}", "lake."+h.table("t"))
-		require.NoError(t, spark.eval(t, fmt.Sprintf("result = str(sql(%q))", sql), &s))
-		return s
-	}
 	type outcome struct {
 		code  int
 		steps []step
@@ -97,11 +91,15 @@ func TestDistributed_RewritesGigabyte(t *testing.T) {
 
 			t.Logf("%s with %d concurrent commits: %s", time.Since(began).Round(time.Second/10), commits, got.steps[0].Reason)
 			require.Greater(t, commits, 2)
-			require.Contains(t, []int{0, 3}, got.code, "a group with a concurrent delete may be skipped: %+v\n%s", got.steps, got.log)
-			require.Len(t, got.steps[0].Rounds, 1)
-			require.Len(t, h.load("t").Metadata().Snapshots(), snapshotsBefore+commits+1)
+			require.Zero(t, got.code, "%+v\n%s", got.steps, got.log)
+			for _, r := range got.steps[0].Rounds {
+				if r.Committed {
+					commits++
+				}
+			}
+			require.Len(t, h.load("t").Metadata().Snapshots(), snapshotsBefore+commits)
 			require.Greater(t, got.steps[0].Rewritten.FilesIn, 700)
-			require.Equal(t, sum(want), sum("SELECT * FROM {t}"))
+			require.Equal(t, h.checksum(want), h.checksum("SELECT * FROM {t}"))
 		})
 	}
 }

@@ -126,8 +126,9 @@ func (h *harness) storeOptions() store.Options {
 
 // round is the part of the JSON report that covers the work done under a single claim.
 type round struct {
-	Attempts int     `json:"commit_attempts"`
-	Window   float64 `json:"commit_window_seconds"`
+	Committed bool    `json:"committed"`
+	Attempts  int     `json:"commit_attempts"`
+	Window    float64 `json:"commit_window_seconds"`
 }
 
 // step is a step of the JSON report.

@@ -5,8 +5,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
-	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
@@ -44,8 +44,8 @@ func TestIsNotWrittenYet(t *testing.T) {
 		{http.StatusUnauthorized, "AuthenticationRequired", false},
 	} {
 		status, code = c.status, c.code
-		var content string
-		err := shardFiles{wrapped, "s3://b/"}.await(t.Context(), "x", &content, time.Now())
+		_, err := await(t.Context(), shardFiles{wrapped, "s3://b/"}, "x", 0, func(string) bool { return false })
+		require.Equal(t, c.absent, strings.HasPrefix(err.Error(), "no response"), "%v", err)
 		require.Error(t, err)
 		require.Equal(t, c.absent, store.MayBeAbsent(err), "%v", err)
 	}

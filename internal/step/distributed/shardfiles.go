@@ -1,0 +1,107 @@
+package distributed
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+	"github.com/twmb/avro"
+	"github.com/twmb/avro/ocf"
+
+	"compactor/internal/backoff"
+	"compactor/internal/store"
+	"compactor/internal/tableio"
+)
+
+const roundName = "tasks"
+
+func resultsName(index int) string { return fmt.Sprintf("results-%d", index) }
+
+// shardFiles reads and writes the files that shards exchange. Each is an Avro file containing one JSON
+// string, because some object stores restrict the file types in a table's metadata directory. Orphan
+// removal deletes them. Storage is reopened for each file, because credentials may expire in between.
+type shardFiles struct {
+	table  *table.Table
+	prefix string
+}
+
+var stringSchema = avro.MustParse(`"string"`)
+
+func (s shardFiles) path(name string) string { return s.prefix + name + ".avro" }
+
+func (s shardFiles) write(ctx context.Context, name string, v any) error {
+	files, err := tableio.Open(ctx, s.table)
+	if err != nil {
+		return err
+	}
+
+	var file bytes.Buffer
+	payload, err := json.Marshal(v)
+	if err == nil {
+		err = encodeAvroString(&file, string(payload))
+	}
+	if err == nil {
+		err = files.WriteFile(s.path(name), file.Bytes())
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", s.path(name), err)
+	}
+	return nil
+}
+
+func encodeAvroString(w io.Writer, payload string) error {
+	out, err := ocf.NewWriter(w, stringSchema, ocf.WithCodec(ocf.DeflateCodec(-1)))
+	if err != nil {
+		return err //nolint:wrapcheck // The caller adds the path.
+	}
+	return errors.Join(out.Encode(&payload), out.Close())
+}
+
+func (s shardFiles) read(ctx context.Context, name string, into any) error {
+	files, err := tableio.Open(ctx, s.table)
+	if err != nil {
+		return err
+	}
+	f, _, err := files.OpenTail(s.path(name), 1) // Unlike Open, it bypasses the cache of manifests.
+	if err != nil {
+		return fmt.Errorf("read: %w", err) // The error includes the path.
+	}
+
+	var payload string
+	in, err := ocf.NewReader(f)
+	if err == nil {
+		err = errors.Join(in.Decode(&payload), in.Close())
+	}
+	if err == nil {
+		err = json.Unmarshal([]byte(payload), into)
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("read %s: %w", s.path(name), err)
+	}
+	return nil
+}
+
+// await polls another shard's file until isReady accepts its content. An unreadable file counts as the zero value,
+// because a read can fail while the file is replaced.
+func await[T any](ctx context.Context, files shardFiles, name string, timeout time.Duration, isReady func(T) bool) (T, error) {
+	for deadline := time.Now().Add(timeout); ; {
+		var content T
+		switch err := files.read(ctx, name, &content); {
+		case store.IsMisconfigured(err):
+			return content, err
+		case isReady(content):
+			return content, nil
+		case time.Now().After(deadline):
+			return content, fmt.Errorf("no response for %s: %w", timeout, cmp.Or(err, errors.New("the shard may have been killed")))
+		}
+		if err := backoff.Wait(ctx, shardPollInterval); err != nil {
+			return content, err
+		}
+	}
+}
