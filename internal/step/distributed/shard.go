@@ -65,6 +65,7 @@ type shardStatus struct {
 	Heartbeat int64 // only its changes matter, so clocks need not agree
 	Results   []TaskResult
 	Done      bool
+	Exited    bool // the shard will not respond to another round
 }
 
 // shardProcess is a running shard. Shard 0 uses it as its Scheduler.
@@ -73,8 +74,9 @@ type shardProcess struct {
 	shard       Shard
 	files       shardFiles
 
-	round    shardRound // the latest
-	isAbsent []bool     // by shard
+	round    shardRound  // the latest
+	status   shardStatus // of this shard
+	isAbsent []bool      // by shard
 }
 
 // RunShard runs one shard. Shard 0 also plans and commits.
@@ -162,10 +164,13 @@ func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResul
 	var latest shardStatus
 	for !latest.Done {
 		status, err := await(ctx, p.files, resultsName(index), p.shard.silence(), func(s shardStatus) bool {
-			return s.Round == p.round.ID && s.Heartbeat != latest.Heartbeat
+			return s.Exited || s.Round == p.round.ID && s.Heartbeat != latest.Heartbeat
 		})
 		if err != nil {
 			return latest.Results, err
+		}
+		if status.Exited && (status.Round != p.round.ID || !status.Done) {
+			return latest.Results, errors.New("it has exited")
 		}
 		latest = status
 	}
@@ -208,6 +213,12 @@ func (p *shardProcess) follow(ctx context.Context) error {
 		}
 	}
 
+	// Shard 0 may have started later, and then has a later deadline.
+	p.status.Exited = true
+	if err := p.files.write(ctx, resultsName(p.shard.Index), p.status); err != nil {
+		return err
+	}
+
 	switch d := s.Result.Distribution; {
 	case d.ShardTasks == 0:
 		return s.Conclude(outcome.NothingToDo, result.NoTasks)
@@ -231,11 +242,12 @@ func (p *shardProcess) respond(ctx context.Context) error {
 
 	counts := &p.coordinator.session.Result.Distribution
 	heartbeats := time.Tick(p.shard.silence() / heartbeatsPerSilence)
-	for status := (shardStatus{Round: p.round.ID}); !status.Done; {
+	p.status = shardStatus{Round: p.round.ID}
+	for !p.status.Done {
 		select {
 		case r, ok := <-results:
-			if status.Done = !ok; ok {
-				status.Results = append(status.Results, r)
+			if p.status.Done = !ok; ok {
+				p.status.Results = append(p.status.Results, r)
 				counts.ShardTasks++
 				counts.ShardFailures += min(1, len(r.Error))
 				continue
@@ -247,8 +259,8 @@ func (p *shardProcess) respond(ctx context.Context) error {
 			}
 		}
 
-		status.Heartbeat = time.Now().UnixNano()
-		if err := p.files.write(ctx, resultsName(p.shard.Index), status); err != nil {
+		p.status.Heartbeat = time.Now().UnixNano()
+		if err := p.files.write(ctx, resultsName(p.shard.Index), p.status); err != nil {
 			return err
 		}
 	}

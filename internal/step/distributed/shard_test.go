@@ -96,6 +96,11 @@ func TestCompactShard_EndsAtDeadlineWithoutShardZero(t *testing.T) {
 	rep, err := runShard(f, 1, time.Minute)
 	require.NoError(t, err)
 	require.Equal(t, outcome.NothingToDo, rep.Status)
+
+	rep, err = runShard(f.OtherProcess(), 0, time.Minute)
+	require.NoError(t, err)
+	require.Contains(t, rep.Notes, "continued without shard 1 of 2: it has exited")
+	require.Equal(t, 2, rep.Rewritten.FilesIn)
 }
 
 func TestCompactShard_OutlastsRestartOfShardZero(t *testing.T) {
