@@ -86,7 +86,7 @@ def compare(version, scratch):
     tables.create_catalog(catalog_file, spark.metadata_file(table))
 
     baseline = None
-    for title, flags in {"Rewrite": [], "Convert": CONVERT, "Convert, `--verify`": [*CONVERT, "--verify"]}.items():
+    for title, flags in {"Rewrite": ["--rewrite-all"], "Convert": CONVERT, "Convert, `--verify`": [*CONVERT, "--verify"]}.items():
         results, steps, metadata = zip(*(compact(catalog_file, flags, scratch) for _ in range(tpch.RUNS)))
         if flags and not steps[0].get("equality_delete_files_converted"):
             raise tools.WrongResult(f"nothing was converted: {steps[0]['reason']}")
