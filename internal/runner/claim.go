@@ -24,11 +24,7 @@ func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Cl
 		return nil, err
 	}
 
-	timeout, isShort := time.Duration(t.Runner.Config.Claim.Timeout), false
-	if t.Runner.Budget.HasDeadline() && !ignoreDeadline {
-		timeout, isShort = t.claimTimeout()
-	}
-
+	timeout, isShort := t.claimTimeout(ignoreDeadline)
 	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, timeout, isShort)
 	if err != nil {
 		return nil, err
@@ -104,18 +100,24 @@ func (h HeldClaim) Verify(ctx context.Context) (time.Time, error) {
 	return deadline, nil
 }
 
-// claimTimeout returns how long to wait for a claim in a run with a deadline. A table counts as locked after a quarter of
-// --max-duration, so other tables need not wait longer. isShort means that too little time is left to tell.
-func (t Target) claimTimeout() (timeout time.Duration, isShort bool) {
+// claimTimeout returns how long to wait for a claim. A table counts as locked after a quarter of --max-duration, so other
+// tables need not wait longer. isShort means that too little time is left to tell.
+func (t Target) claimTimeout(ignoreDeadline bool) (timeout time.Duration, isShort bool) {
 	budget := t.Runner.Budget
-	timeout = cmp.Or(time.Duration(t.Runner.Config.Claim.Timeout), budget.MaxDuration)
+	timeout = time.Duration(t.Runner.Config.Claim.Timeout)
+	if !budget.HasDeadline() {
+		return timeout, false
+	}
+
+	timeout = cmp.Or(timeout, budget.MaxDuration)
 	lockedAfter := min(timeout, budget.MaxDuration/4)
 	if t.othersWait {
 		timeout = lockedAfter
 	}
-
-	timeout = max(time.Millisecond, min(timeout, budget.TimeLeft()))
-	return timeout, timeout < lockedAfter
+	if !ignoreDeadline {
+		timeout = min(timeout, budget.TimeLeft())
+	}
+	return max(time.Millisecond, timeout), timeout < lockedAfter
 }
 
 // ClassifyClaimError adds a class to an error of package claim, which is independent of package outcome.

@@ -57,20 +57,21 @@ func TestSchedule_StarvesNoTable(t *testing.T) {
 func TestClaimTimeout_LeavesTimeForOtherTables(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		duration, left, want time.Duration // in minutes
-		othersWait, isShort  bool
+		duration, left, want           time.Duration // in minutes
+		othersWait, hasWorked, isShort bool
 	}{
 		{duration: 50, left: 50, othersWait: true, want: 10},
 		{duration: 8, left: 7, othersWait: true, want: 2},
 		{duration: 8, left: 7, want: 7},
 		{duration: 8, left: 1, want: 1, isShort: true},
+		{duration: 8, left: 1, othersWait: true, hasWorked: true, want: 2},
 	} {
 		now := time.Now()
 		r := &Runner{Config: new(config.Config)}
 		r.Config.Claim.Timeout = config.Duration(10 * time.Minute)
 		r.Budget = Budget{Now: func() time.Time { return now }, MaxDuration: c.duration * time.Minute, Deadline: now.Add(c.left * time.Minute)}
 
-		timeout, isShort := Target{Runner: r, othersWait: c.othersWait}.claimTimeout()
+		timeout, isShort := Target{Runner: r, othersWait: c.othersWait}.claimTimeout(c.hasWorked)
 		require.Equal(t, []any{c.want * time.Minute, c.isShort}, []any{timeout, isShort}, c)
 	}
 }
