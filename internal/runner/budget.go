@@ -20,8 +20,9 @@ type Budget struct {
 	ParallelGroups int // concurrent file groups per table
 	Now            func() time.Time
 
-	TempDir    string // empty means os.TempDir()
-	TempSpace  *rowsort.Space
+	TempDir    string         // empty means os.TempDir()
+	TempSize   int64          // of its volume in bytes, if the file system reports more
+	TempSpace  *rowsort.Space // set by Runner.NewRun
 	MaxDeletes int
 	// The store enforces these two limits. Compactions only size their rounds by them.
 	RequestsPerSecond int
@@ -38,6 +39,7 @@ func (b *Budget) start() {
 	}
 	b.ParallelTables = max(1, b.ParallelTables)
 	b.ParallelGroups = cmp.Or(b.ParallelGroups, runtime.GOMAXPROCS(0))
+	b.TempSpace = rowsort.NewSpace(int64(b.freeTempBytes()))
 	if b.Now == nil {
 		b.Now = time.Now
 	}

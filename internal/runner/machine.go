@@ -84,18 +84,23 @@ func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
 // sortMemoryFactor is the memory that a sort is assumed to need, as a multiple of its compressed input.
 const sortMemoryFactor = 8
 
-// SortableBytes returns how much input one table can sort at once.
-func (b *Budget) SortableBytes() int64 {
+// freeTempBytes returns the space that is left for sorts.
+func (b *Budget) freeTempBytes() uint64 {
 	// If the directory is unusable, a sort that has to spill reports it.
 	var free uint64
 	var fs unix.Statfs_t
 	if err := unix.Statfs(cmp.Or(b.TempDir, os.TempDir()), &fs); err == nil {
 		free = fs.Bavail * uint64(fs.Bsize)
 	}
-	if b.TempSpace != nil {
-		free = min(free, uint64(b.TempSpace.Size))
+	if b.TempSize > 0 {
+		free = min(free, uint64(b.TempSize))
 	}
-	return sortableBytes(free/uint64(b.ParallelTables), b.Memory)
+	return free
+}
+
+// SortableBytes returns how much input one table can sort at once.
+func (b *Budget) SortableBytes() int64 {
+	return sortableBytes(b.freeTempBytes()/uint64(b.ParallelTables), b.Memory)
 }
 
 // sortableBytes returns how much input can be sorted on disk or in memory. Free space is rounded

@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/parquet/rowsort"
 )
 
 // The available memory is the smallest of the container's limit, the systemd unit's limit and the
@@ -72,6 +70,6 @@ func TestSortableBytes_RoundsFreeSpace(t *testing.T) {
 }
 
 func TestSortableBytes_FollowsVolumeSize(t *testing.T) {
-	b := Budget{TempDir: t.TempDir(), TempSpace: rowsort.NewSpace(10 << 20), ParallelTables: 2}
+	b := Budget{TempDir: t.TempDir(), TempSize: 10 << 20, ParallelTables: 2}
 	require.EqualValues(t, 1<<20, b.SortableBytes())
 }

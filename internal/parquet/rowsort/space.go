@@ -11,12 +11,12 @@ import (
 // SpillFactor is the space that a sort is assumed to need, as a multiple of its compressed input.
 const SpillFactor = 4
 
-var errSpaceFull = errors.New("the sorts need more than COMPACTOR_TEMP_SIZE")
+var errSpaceFull = errors.New("the sorts need more than COMPACTOR_TEMP_SIZE or the free space")
 
-// Space limits the spill files of concurrent sorts on a volume that neither reports nor enforces its size, such as a
-// Kubernetes emptyDir. A nil Space has no limit.
+// Space divides a volume among the spill files of concurrent sorts. It also enforces the size, which a Kubernetes
+// emptyDir does not. A nil Space has no limit.
 type Space struct {
-	Size int64 // in bytes
+	size int64 // in bytes
 
 	expected, written *semaphore.Weighted
 }
@@ -26,7 +26,7 @@ func NewSpace(size int64) *Space {
 	if size == 0 {
 		return nil
 	}
-	return &Space{Size: size, expected: semaphore.NewWeighted(size), written: semaphore.NewWeighted(size)}
+	return &Space{size: size, expected: semaphore.NewWeighted(size), written: semaphore.NewWeighted(size)}
 }
 
 // Reserve waits until a sort of inputBytes is expected to fit, or is the only sort. The caller must call release.
@@ -34,7 +34,7 @@ func (s *Space) Reserve(ctx context.Context, inputBytes int64) (release func(), 
 	if s == nil {
 		return func() {}, nil
 	}
-	need := min(max(0, inputBytes), s.Size/SpillFactor) * SpillFactor
+	need := min(max(0, inputBytes), s.size/SpillFactor) * SpillFactor
 	if err := s.expected.Acquire(ctx, need); err != nil {
 		return nil, fmt.Errorf("wait for temporary space: %w", context.Cause(ctx))
 	}

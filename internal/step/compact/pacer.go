@@ -95,26 +95,7 @@ func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 	if o.Distributed && n < len(groups) {
 		n -= n % max(1, o.Parallel) // Most workers would wait for the remainder.
 	}
-	return p.fitOnDisk(groups[:min(n, len(groups))])
-}
-
-// fitOnDisk returns how many leading groups can share the temporary storage, and at least one.
-func (p *pacer) fitOnDisk(groups []planner.Group) int {
-	if p.opts.Sort.SpillBytes == 0 || p.opts.Parallel <= 1 || p.opts.Distributed {
-		return len(groups)
-	}
-
-	var sum, largest int64
-	for i, g := range groups {
-		if len(g.Sorting.Keys) > 0 {
-			sum += g.Bytes
-			largest = max(largest, g.Bytes)
-		}
-		if concurrent := min(sum, largest*int64(p.opts.Parallel)); i > 0 && concurrent > p.opts.Sort.SpillBytes {
-			return i
-		}
-	}
-	return len(groups)
+	return min(n, len(groups))
 }
 
 // fitInTime returns how many leading groups fit into both limit and interval, which are in seconds.

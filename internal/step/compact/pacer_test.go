@@ -83,7 +83,6 @@ func sortedGroup(bytes int64) planner.Group {
 func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
 	for want, o := range map[int]Options{
 		1: {Parallel: 4},
-		2: {Parallel: 4, LockingDisabled: true, Sort: SortLimits{SpillBytes: 250}},
 		3: {Parallel: 3, ClaimOnlyCommits: true},
 		6: {Parallel: 8, LockingDisabled: true},
 	} {

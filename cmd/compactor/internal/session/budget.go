@@ -10,7 +10,6 @@ import (
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
-	"compactor/internal/parquet/rowsort"
 	"compactor/internal/runner"
 	"compactor/internal/store"
 )
@@ -50,7 +49,7 @@ func parseBudget(c *cli.Context, env cmdline.Env) (b runner.Budget, err error) {
 		ParallelGroups:    cmdline.Int(c, "max-concurrent-file-group-rewrites"),
 		Now:               env.Now,
 		TempDir:           dir,
-		TempSpace:         rowsort.NewSpace(int64(tempSize)),
+		TempSize:          int64(tempSize),
 		MaxDeletes:        cmdline.Int(c, "max-deletes"),
 		RequestsPerSecond: cmdline.Int(c, "rate-limit"),
 		BytesPerSecond:    int64(bandwidth),
