@@ -201,7 +201,7 @@ func (t Target) postponed(ctx context.Context, st Step) (rep result.Step, isPost
 
 // ColdManifests returns the manifests that a scheduled step may skip, or nil.
 func (t Target) ColdManifests() *snapshot.Cold {
-	if t.hint == nil {
+	if t.hint == nil || t.explicit {
 		return nil
 	}
 	return t.hint.Steps[result.StepCompact].Cold

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/result"
 )
 
 // longestWait simulates runs over 50 tables that always have work. A run ends after perRun tables, or at one of the first
@@ -74,4 +76,12 @@ func TestClaimTimeout_LeavesTimeForOtherTables(t *testing.T) {
 		timeout, isShort := Target{Runner: r, othersWait: c.othersWait}.claimTimeout(c.hasWorked)
 		require.Equal(t, []any{c.want * time.Minute, c.isShort}, []any{timeout, isShort}, c)
 	}
+}
+
+// A step's own command loads the hint for the schedule, and must still read every manifest.
+func TestColdManifests_ApplyOnlyToScheduledSteps(t *testing.T) {
+	t.Parallel()
+	h := &hint{Steps: map[string]stepHint{result.StepCompact: {Cold: new(snapshot.Cold)}}}
+	require.NotNil(t, Target{hint: h}.ColdManifests())
+	require.Nil(t, Target{hint: h, explicit: true}.ColdManifests())
 }
