@@ -43,18 +43,8 @@ linters:
           allow: [compactor/pkg/claim]
           deny: &module [{pkg: compactor/, desc: this layer must not import that package}]
         maintenance:
-          # It has no access to package commit, so it can start a step only through package action.
-          files: ["**/pkg/maintenance/**", "!$test"]
-          list-mode: lax
-          allow: [
-            compactor/internal/action, compactor/internal/catalog, compactor/internal/check, compactor/internal/config,
-            compactor/internal/gc, compactor/internal/outcome, compactor/internal/redact, compactor/internal/report,
-            compactor/internal/result, compactor/internal/runner, compactor/internal/step, compactor/internal/store,
-            compactor/pkg/claim]
-          deny: *module
-        action:
           # It turns a table's policy into the options of steps.
-          files: ["**/internal/action/**", "!$test"]
+          files: ["**/pkg/maintenance/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/config,
@@ -73,7 +63,7 @@ linters:
             compactor/internal/planner, compactor/internal/store, compactor/internal/tableio]
           deny: *module
         runner:
-          # It knows steps only as functions.
+          # It knows steps only through an interface.
           files: ["**/internal/runner/**", "!$test"]
           list-mode: lax
           allow: [
@@ -88,7 +78,7 @@ linters:
           files: ["**/internal/{report,metrics}/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/check, compactor/internal/outcome, compactor/internal/planner,
+            compactor/internal/check, compactor/internal/inspect, compactor/internal/outcome, compactor/internal/planner,
             compactor/internal/redact, compactor/internal/result, compactor/internal/store,
             compactor/internal/streams, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module

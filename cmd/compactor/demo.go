@@ -22,14 +22,13 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
-	"compactor/internal/action"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/catalog/sql"
 	"compactor/internal/demo"
-	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 	"compactor/internal/textfmt"
+	"compactor/pkg/maintenance"
 )
 
 func demoCommand(env cmdline.Env) *cli.Command {
@@ -185,7 +184,7 @@ func createDemoTable(ctx context.Context, cat *catalog.Catalog, warehouse string
 
 // demoState is the state of the demo table before or after maintenance.
 type demoState struct {
-	inspect.Health
+	maintenance.Health
 	rows    demo.Fingerprint
 	orphans int
 }
@@ -220,7 +219,10 @@ func loadDemoState(ctx context.Context, env cmdline.Env, file string, build bool
 		if state.rows, err = demo.ComputeFingerprint(ctx, tgt.Table); err != nil {
 			return fmt.Errorf("read demo table: %w", err)
 		}
-		state.Health, err = action.Health(ctx, tgt)
+		rep, err := s.Maintainer().Inspect(ctx, maintenance.Tables{All: true}, maintenance.InspectOptions{})
+		if err == nil {
+			state.Health = rep.Tables[0]
+		}
 		return err
 	})
 }
@@ -230,14 +232,12 @@ func writeComparison(w io.Writer, before, after demoState) error {
 	row := func(label string, format func(demoState) string) {
 		text += fmt.Sprintf("   %-12s  %9s  %9s\n", label, format(before), format(after))
 	}
-	row("data files", func(s demoState) string { return humanize.Comma(s.Data.Files) })
-	row("delete files", func(s demoState) string {
-		return humanize.Comma(s.Deletes.PositionFiles + s.Deletes.Vectors + s.Deletes.EqualityFiles)
-	})
-	row("snapshots", func(s demoState) string { return strconv.Itoa(s.Snapshots.Count) })
+	row("data files", func(s demoState) string { return humanize.Comma(s.DataFiles) })
+	row("delete files", func(s demoState) string { return humanize.Comma(s.DeleteFiles) })
+	row("snapshots", func(s demoState) string { return strconv.Itoa(s.Snapshots) })
 	row("orphan files", func(s demoState) string { return strconv.Itoa(s.orphans) })
 	row("rows", func(s demoState) string { return humanize.Comma(s.rows.Rows) })
-	row("data size", func(s demoState) string { return humanize.IBytes(uint64(s.Data.Bytes)) }) //nolint:gosec // A sum of file sizes.
+	row("data size", func(s demoState) string { return humanize.IBytes(uint64(s.DataBytes)) }) //nolint:gosec // A sum of file sizes.
 	return cmdline.WriteLines(w, text)
 }
 

@@ -22,8 +22,8 @@ import (
 // hintAudiences maps the source files that mention flags to the commands that print those messages. The longest
 // prefix of a path applies.
 var hintAudiences = map[string][]string{
-	"internal/action/check.go":                   {"check"},
-	"internal/action/inspect.go":                 {"inspect"},
+	"pkg/maintenance/check.go":                   {"check"},
+	"pkg/maintenance/inspect.go":                 {"inspect"},
 	"internal/step/distributed":                  {"compact"},
 	"internal/catalog":                           {"run", "check", "repair", "inspect", "doctor"},
 	"internal/check":                             {"check"},

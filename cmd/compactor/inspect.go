@@ -10,11 +10,10 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
-	"compactor/internal/action"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
-	"compactor/internal/runner"
 	"compactor/internal/tablename"
+	"compactor/pkg/maintenance"
 )
 
 func inspectCommand(env cmdline.Env) *cli.Command {
@@ -49,14 +48,14 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		return nil, err
 	}
 	defer s.Close()
-	d, worst := action.Inspect(c.Context, s.Runner, runner.Tables(tables), action.InspectOptions{List: c.Bool("estimate-orphans"), Plots: wantsHTML})
+	rep, worst := s.Maintainer().Inspect(c.Context, tables, maintenance.InspectOptions{EstimateOrphans: c.Bool("estimate-orphans"), History: wantsHTML})
+	d := session.FullReport[inspect.Report](s)
 	if d == nil {
 		return nil, worst
 	}
 
 	if wantsHTML {
-		page := inspect.Page{Version: d.Version, At: d.At, Tables: d.Tables, Failed: d.Failed}
-		if err := replaceFile(htmlPath, page.WriteHTML); err != nil {
+		if err := replaceFile(htmlPath, rep.WriteHTML); err != nil {
 			d.Error = err.Error()
 			d.ExitCode = cmdline.ExitCode(outcome.MostSevere(worst, err))
 			worst = cmdline.JSONOnlyError{Err: errors.Join(worst, err)}
@@ -65,7 +64,7 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	return cmdline.NewDocument(d, func(w io.Writer) error { return writeInspection(w, d, textOptions(env)) }), worst
 }
 
-func writeInspection(w io.Writer, d *action.Inspection, opts inspect.TextOptions) error {
+func writeInspection(w io.Writer, d *inspect.Report, opts inspect.TextOptions) error {
 	var err error
 	if len(d.Tables) == 1 {
 		err = d.Tables[0].WriteText(w, opts)

@@ -14,7 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/action"
+	"compactor/internal/inspect"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -174,7 +174,7 @@ func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, string(content), fmt.Sprintf("\ncompactor_small_files_left %d\n", want))
 
-		var doc action.Inspection
+		var doc inspect.Report
 		require.NoError(t, json.Unmarshal([]byte(f.compactor("inspect", "--config", config, "-o", "json", "left.events").stdout), &doc))
 		require.Equal(t, int64(want), doc.Tables[0].Data.SmallFiles)
 	}
@@ -197,7 +197,7 @@ func TestInspect_ReportsFailingSteps(t *testing.T) {
 	require.NoError(t, err)
 
 	f := &fixture{t: t}
-	var doc action.Inspection
+	var doc inspect.Report
 	require.NoError(t, json.Unmarshal([]byte(f.compactor("inspect", "--config", config, "-o", "json", "left.events").stdout), &doc))
 
 	fails := map[string]bool{}

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"compactor/cmd/compactor/internal/cmdline"
-	"compactor/internal/action"
+	"compactor/internal/inspect"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -143,7 +143,7 @@ func TestInspectHTML_WriteError(t *testing.T) {
 	r = f.compactor(append(args, "-o", "json")...)
 	require.Equal(t, 1, r.code)
 	dec := json.NewDecoder(strings.NewReader(r.stdout))
-	var doc action.Inspection
+	var doc inspect.Report
 	require.NoError(t, dec.Decode(&doc))
 	require.False(t, dec.More(), "stdout must be a single JSON document")
 	require.Equal(t, []any{1, int64(6)}, []any{doc.ExitCode, doc.Tables[0].Data.Files})

@@ -18,7 +18,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/action"
 	"compactor/internal/catalog"
 	"compactor/internal/inspect"
 	"compactor/internal/testing/storetest"
@@ -102,7 +101,7 @@ func TestInspect_100000Files(t *testing.T) {
 	t.Logf("peak %d MiB, user time %s", peak>>20, p.cmd.ProcessState.UserTime())
 	require.Less(t, peak, int64(256<<20)*13/10)
 
-	var doc action.Inspection
+	var doc inspect.Report
 	require.NoError(t, json.Unmarshal([]byte(p.stdout.String()), &doc))
 	require.Len(t, doc.Tables, 1)
 	h := doc.Tables[0]
@@ -164,7 +163,7 @@ func TestInspect_BeforeAndAfterMaintenance(t *testing.T) {
 	r := f.runOnTable("inspect")
 	require.Equal(t, 0, r.code, r.stderr)
 
-	var doc action.Inspection
+	var doc inspect.Report
 	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
 	h := doc.Tables[0]
 	require.Equal(t, f.name(), h.Table)

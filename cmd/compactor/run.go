@@ -21,7 +21,7 @@ func runCommand(env cmdline.Env) *cli.Command {
 }
 
 func parseRun(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
-	o := maintenance.CompactOptions{Verify: cmdline.Bool(c, "verify")}
+	o := maintenance.RunOptions{Verify: cmdline.Bool(c, "verify")}
 	return session.Job{
 		Options: session.Options{KeyFlags: runKeyFlags()},
 		Run:     func(s *session.Session) (maintenance.Report, error) { return s.Maintainer().Run(c.Context, tables, o) },

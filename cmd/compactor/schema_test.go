@@ -14,10 +14,10 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/action"
 	"compactor/internal/doctor"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
+	"compactor/internal/report"
 	"compactor/internal/result"
 )
 
@@ -36,13 +36,13 @@ func TestDocs_JSONSchemas(t *testing.T) {
 			return writeSchemaOf(w, "compactor run report", result.Run{})
 		},
 		inspectSchema: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor inspect report", action.Inspection{})
+			return writeSchemaOf(w, "compactor inspect report", inspect.Report{})
 		},
 		historySchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor history report", inspect.History{})
 		},
 		checkSchema: func(w io.Writer) error {
-			return writeSchemaOf(w, "compactor check report", action.CheckReport{})
+			return writeSchemaOf(w, "compactor check report", report.Checks{})
 		},
 		doctorSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor doctor report", doctor.Report{})

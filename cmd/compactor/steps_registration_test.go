@@ -1,14 +1,11 @@
 package main
 
 import (
-	"reflect"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"compactor/cmd/compactor/internal/cmdline"
-	"compactor/internal/action"
 	"compactor/internal/config"
 	"compactor/internal/result"
 )
@@ -18,19 +15,16 @@ func TestSteps_AreRegisteredEverywhere(t *testing.T) {
 	t.Parallel()
 	app := newApp(cmdline.Env{})
 
+	f := newScheduledTable(t)
+
 	var names []string
-	for _, kind := range action.Scheduled(action.Compact(action.CompactRequest{})) {
-		names = append(names, kind.Name)
-		require.NotNil(t, cmdline.FindCommand(app.Commands, kind.Name), "add the command of %s to newApp", kind.Name)
+	for _, step := range f.cli.compactor("run", "--all", "--dry-run", "-o", "json").steps(t) {
+		names = append(names, step.Step)
+		require.NotNil(t, cmdline.FindCommand(app.Commands, step.Step), "add the command of %s to newApp", step.Step)
 
 		// The run command needs a switch.
-		require.NotNil(t, kind.Enabled, "%s needs a switch in the policy", kind.Name)
-		require.NotEmpty(t, config.Default("defaults."+kind.Name+".enabled"), "add the key of %s to package config", kind.Name)
-
-		var p config.Policy
-		*kind.Enabled(&p) = true
-		section := reflect.ValueOf(p).FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, kind.Name) })
-		require.True(t, section.FieldByName("Enabled").Bool(), "%s uses the switch of another step", kind.Name)
+		require.NotNil(t, new(config.Policy).Switch(step.Step), "%s needs a switch in the policy", step.Step)
+		require.NotEmpty(t, config.Default("defaults."+step.Step+".enabled"), "add the key of %s to package config", step.Step)
 	}
 	require.Equal(t, result.ScheduledSteps(), names)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/action"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/inspect"
 	"compactor/internal/result"
@@ -40,7 +39,7 @@ func (l localTable) decode(args string, into any) string {
 }
 
 func (l localTable) storage() inspect.Storage {
-	var doc action.Inspection
+	var doc inspect.Report
 	l.decode("inspect", &doc)
 	return doc.Tables[0].Storage
 }
@@ -83,7 +82,7 @@ func (l localTable) bytesOnDisk() (bytes int64) {
 
 // listedStorage inspects the table with a listing, and requires that its totals match the disk.
 func (l localTable) listedStorage() inspect.Storage {
-	var doc action.Inspection
+	var doc inspect.Report
 	l.decode("inspect --estimate-orphans", &doc)
 	s := doc.Tables[0].Storage
 

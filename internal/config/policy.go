@@ -127,6 +127,12 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 	return p, origins, invalid
 }
 
+// Switch returns the setting that enables a step, or nil if the step has none.
+func (p *Policy) Switch(step string) *bool {
+	enabled, _ := fieldOf(p, step+".enabled").(*bool)
+	return enabled
+}
+
 // enablesStep reports whether a key is the switch of a step, and is true in p.
 func enablesStep(p *Policy, key string) bool {
 	return strings.HasSuffix(key, ".enabled") && formatValue(fieldOf(p, key)) == "true"

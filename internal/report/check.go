@@ -3,8 +3,10 @@ package report
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"compactor/internal/check"
+	"compactor/internal/inspect"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
@@ -108,4 +110,18 @@ func (t CheckedTable) obstacle() error {
 		}
 	}
 	return obstacle
+}
+
+// Checks is the result of checking several tables.
+type Checks struct {
+	Program  string            `json:"program"`
+	Version  string            `json:"version"`
+	At       time.Time         `json:"at"`
+	ExitCode int               `json:"exit_code"`
+	Tables   []check.Report    `json:"tables"`
+	Failed   []inspect.Failure `json:"failed,omitempty"`
+
+	Gone        func(name string) bool `json:"-"` // see runner.Runner.Gone
+	Outcomes    []CheckedTable         `json:"-"` // Tables and Failed, with their errors
+	Unsupported int                    `json:"-"` // tables that were left out because of a limitation
 }

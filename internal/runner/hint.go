@@ -36,6 +36,16 @@ const (
 	hintTimeout = 10 * time.Second
 )
 
+// Recurring is an Operation that the table's hint can postpone in a scheduled run.
+type Recurring interface {
+	Recurrence(t Target) Recurrence
+}
+
+// ColdFinder returns the next value of Target.ColdManifests after its step has finished with rep.
+type ColdFinder interface {
+	FindCold(ctx context.Context, t Target, rep result.Step) (*snapshot.Cold, error)
+}
+
 // Recurrence tells when a scheduled run must repeat a step that has left no work. It reads nothing.
 type Recurrence struct {
 	// Settings are the values that the step's plan depends on. They are compared as JSON.
@@ -158,23 +168,27 @@ func (t Target) saveHint(ctx context.Context) {
 	h.isStored = err == nil
 }
 
-// usesHint reports whether the hint applies to a step.
-func (t Target) usesHint(st Step) bool {
-	return t.hint != nil && !t.explicit && st.Recurrence != nil && t.ValidateProperties(st.Name) == nil
+// recurrence returns the recurrence of a step, if the hint applies to it.
+func (t Target) recurrence(op Operation) (_ Recurrence, usesHint bool) {
+	recurring, ok := op.(Recurring)
+	if !ok || t.hint == nil || t.explicit || t.ValidateProperties(op.Traits().Name) != nil {
+		return Recurrence{}, false
+	}
+	return recurring.Recurrence(t), true
 }
 
 // postponed returns the result of a step that need not run, and whether that is the case.
-func (t Target) postponed(ctx context.Context, st Step) (rep result.Step, isPostponed bool) {
-	if !t.usesHint(st) {
+func (t Target) postponed(ctx context.Context, op Operation) (rep result.Step, isPostponed bool) {
+	recurrence, usesHint := t.recurrence(op)
+	if !usesHint {
 		return rep, false
 	}
 	t.loadHint(ctx)
-	recurrence := st.Recurrence(t)
-	last := t.hint.Steps[st.Name]
+	last := t.hint.Steps[op.Traits().Name]
 
 	switch {
 	case last.Settings != t.settingsDigest(recurrence):
-		delete(t.hint.Steps, st.Name)
+		delete(t.hint.Steps, op.Traits().Name)
 		return rep, false
 	case recurrence.Interval > 0:
 		next := last.Since.Add(min(recurrence.Interval, maxPostponement))
@@ -190,8 +204,8 @@ func (t Target) postponed(ctx context.Context, st Step) (rep result.Step, isPost
 		return result.Step{}, false
 	}
 
-	view := t.viewFor(st)
-	rep.Step = st.Name
+	view := t.viewFor(op)
+	rep.Step = op.Traits().Name
 	rep.Status = outcome.NothingToDo
 	rep.Branch = branchview.Label(view)
 	rep.SnapshotBefore, rep.SnapshotAfter = history.Head(view), history.Head(view)
@@ -217,7 +231,7 @@ func (t Target) CanStoreHint(ctx context.Context) bool {
 }
 
 // remember updates the hint with the outcome of a step that began at the given time.
-func (t Target) remember(ctx context.Context, st Step, started time.Time, rep result.Step, err error) {
+func (t Target) remember(ctx context.Context, op Operation, started time.Time, rep result.Step, err error) {
 	h := t.hint
 	if h == nil || t.Runner.DryRun {
 		return
@@ -230,17 +244,17 @@ func (t Target) remember(ctx context.Context, st Step, started time.Time, rep re
 		clear(h.Steps)
 		return
 	}
-	if !t.usesHint(st) {
+	recurrence, usesHint := t.recurrence(op)
+	if !usesHint {
 		return
 	}
-	last, isKnown := h.Steps[st.Name]
+	last, isKnown := h.Steps[op.Traits().Name]
 	if err != nil || !isFinished(rep) {
 		h.isDirty = h.isDirty || isKnown
-		delete(h.Steps, st.Name)
+		delete(h.Steps, op.Traits().Name)
 		return
 	}
 
-	recurrence := st.Recurrence(t)
 	next := stepHint{Settings: t.settingsDigest(recurrence), Since: started.UTC(), RanAt: started.UTC(), Result: newStoredResult(rep)}
 	if last.Cold != nil {
 		next.Since = last.Since
@@ -248,14 +262,14 @@ func (t Target) remember(ctx context.Context, st Step, started time.Time, rep re
 	if foundNoWork(rep) {
 		next.Version = versionDigest(t.Table)
 	}
-	if st.FindCold != nil {
+	if finder, ok := op.(ColdFinder); ok {
 		view := t
-		view.Table = t.viewFor(st)
-		if next.Cold, err = st.FindCold(ctx, view, rep); err != nil {
+		view.Table = t.viewFor(op)
+		if next.Cold, err = finder.FindCold(ctx, view, rep); err != nil {
 			t.Log.Debug().Err(err).Str("table", t.Name).Msg("the next run will read all manifests")
 		}
 	}
-	h.Steps[st.Name] = next
+	h.Steps[op.Traits().Name] = next
 	h.isDirty = true
 }
 

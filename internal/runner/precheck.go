@@ -35,7 +35,7 @@ func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
 // LoadForPrecheck is like Load, but fails with store.ErrReadLimit if the table metadata is too large
 // for a precheck with the given memory.
 func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, memory int64) (Target, error) {
-	return r.loadVersion(ctx, ident, "", memory)
+	return r.loadWithin(ctx, ident, "", memory)
 }
 
 // ManifestsFit reports whether a precheck with the given memory can read the table's manifests. It
@@ -109,8 +109,8 @@ func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result
 	defer task.Done()
 
 	out := result.Table{Table: t.Name}
-	for _, st := range j.Steps {
-		rep, idle := t.forStep(st, j).precheckStep(ctx, st, memory)
+	for _, op := range j.Steps {
+		rep, idle := t.forStep(op, j).precheckStep(ctx, op, memory)
 		if !idle {
 			return result.Table{}, false
 		}
@@ -137,29 +137,29 @@ const (
 )
 
 // precheckStep plans a step, and reports whether a real run would do nothing and return the same result.
-func (t Target) precheckStep(ctx context.Context, st Step, memory int64) (_ result.Step, idle bool) {
-	if rep, disabled := t.Disabled(st); disabled {
+func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_ result.Step, idle bool) {
+	if rep, disabled := t.Disabled(op); disabled {
 		return rep, true
 	}
-	if rep, isPostponed := t.postponed(ctx, st); isPostponed {
+	if rep, isPostponed := t.postponed(ctx, op); isPostponed {
 		return rep, true
 	}
 	if t.IsScheduled() { // Other commands write nothing to an idle table.
 		t.beginAttempt(ctx, unfinished)
 	}
-	if t.ValidateProperties(st.Name) != nil || st.Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
+	if t.ValidateProperties(op.Traits().Name) != nil || op.Traits().Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
 		return result.Step{}, false
 	}
 
 	t.DryRun = true
 	t.ManifestsOnly = true
 	t.Log = t.Log.Level(max(t.Log.GetLevel(), zerolog.WarnLevel))
-	if st.Precheck != ReadsManifests {
+	if op.Traits().Precheck != ReadsManifests {
 		t.Memory = memory
 	}
 	started := time.Now()
-	rep, err := t.RunIfApplicable(ctx, st)
-	t.remember(ctx, st, started, rep, err)
+	rep, err := t.RunIfApplicable(ctx, op)
+	t.remember(ctx, op, started, rep, err)
 	return rep, err == nil && foundNoWork(rep)
 }
 

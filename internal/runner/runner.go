@@ -1,6 +1,6 @@
 // Package runner applies steps to many tables. It selects the tables, finds the idle ones with a cheap
 // precheck, schedules the others, divides the memory and the time among them, and applies each
-// table's policy. It knows a step only as a [Step], which package action builds.
+// table's policy. It knows a step only as an [Operation].
 package runner
 
 import (
@@ -21,7 +21,6 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/filter"
-	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/ownership"
 	"compactor/internal/parquet/rowsort"
@@ -42,6 +41,8 @@ type Runner struct {
 	Progress *progress.Sink // may be nil
 	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.
 	QuietErrors bool
+	// OnReport, if not nil, receives the full report of each call, of which the public API exposes only a part.
+	OnReport func(report any)
 	// TestHook, if not nil, receives a pointer to each dependency and each options struct of a step, and
 	// may change it. Tests inject faults through it, and reach limits with small tables.
 	TestHook func(pointer any)
@@ -77,6 +78,23 @@ func (r *Runner) NewRun(options ...any) (*Runner, error) {
 	return &run, nil
 }
 
+// Template is the representation of a maintenance.Maintainer. The command converts one, because its settings also come from
+// flags and the environment.
+type Template struct{ runner *Runner }
+
+// NewTemplate returns the template of runs with the settings of r.
+func NewTemplate(r *Runner) *Template { return &Template{r} }
+
+// NewRun calls [Runner.NewRun].
+func (t *Template) NewRun(options ...any) (*Runner, error) { return t.runner.NewRun(options...) }
+
+// Deliver passes a report to OnReport.
+func (r *Runner) Deliver(report any) {
+	if r.OnReport != nil {
+		r.OnReport(report)
+	}
+}
+
 // Hooked returns value as the runner's TestHook leaves it.
 func Hooked[T any](r *Runner, value T) T {
 	if r.TestHook != nil {
@@ -106,39 +124,12 @@ func LoadConfig(src config.Source) (*config.Config, error) {
 	return cfg, nil
 }
 
-// Step is a maintenance operation that can be applied to any table.
-type Step struct {
-	Name string
-	Run  func(context.Context, Target) (result.Step, error)
-
-	// Config, if not nil, replaces the policies of the run for this step.
-	Config *config.Config
-	// Enabled returns the policy's switch for the step. Nil means that the step has none.
-	Enabled func(*config.Policy) *bool
-	// Reclaimable, if not nil, estimates the bytes that the step would free. It reads nothing.
-	Reclaimable func(Target) int64
-	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
-	Recovers bool
-	// MetadataLocation, if set, is the version of the table that is loaded instead of the current one.
-	MetadataLocation string
-	// RestoreMetadata, if not nil, is called for a table that the catalog failed to load with loadErr. It returns either
-	// the error to report, or the result of a step of its own that has made the table loadable.
-	RestoreMetadata func(ctx context.Context, r *Runner, ident table.Identifier, loadErr error) (result.Step, error)
-	// FollowsBranch is true if the step works on the policy's branch rather than on main.
-	FollowsBranch bool
-	// Distributed is true if other processes take part, so that an idle table cannot be left out.
-	Distributed bool
-	Precheck    Precheck
-	// Recurrence, if not nil, lets the table's hint postpone the step in a scheduled run.
-	Recurrence func(Target) Recurrence
-	// FindCold, if not nil, returns the next value of Target.ColdManifests after the step has finished with rep.
-	FindCold func(ctx context.Context, t Target, rep result.Step) (*snapshot.Cold, error)
-}
-
 // Job is a list of steps and the tables to apply them to.
 type Job struct {
 	Tables Tables
-	Steps  []Step
+	Steps  []Operation
+	// Configs replaces the policies of the run for some steps, by name.
+	Configs map[string]*config.Config
 	// Explicit is true if the command names a single step. The step then runs even if the policy
 	// disables it, and fails if it does not apply to the table. With Tables.All, a table can still opt out.
 	Explicit bool
@@ -148,7 +139,7 @@ type Job struct {
 
 // isLocal reports whether no other process takes part in the job.
 func (j Job) isLocal() bool {
-	return !slices.ContainsFunc(j.Steps, func(st Step) bool { return st.Distributed })
+	return !slices.ContainsFunc(j.Steps, func(op Operation) bool { return op.Traits().Distributed })
 }
 
 // Report is the result of a job.

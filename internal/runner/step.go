@@ -20,26 +20,49 @@ import (
 	"compactor/internal/result"
 )
 
+// Operation applies a step to any table. It may also implement Recurring, ColdFinder, Reclaimer or SelfLoading.
+type Operation interface {
+	Traits() Traits
+	Run(ctx context.Context, t Target) (result.Step, error)
+}
+
+// Traits describe a step.
+type Traits struct {
+	Name string // also of its section in the policy
+	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
+	Recovers bool
+	// FollowsBranch is true if the step works on the policy's branch rather than on main.
+	FollowsBranch bool
+	// Distributed is true if other processes take part, so that an idle table cannot be left out.
+	Distributed bool
+	Precheck    Precheck
+}
+
+// Reclaimer estimates the bytes that a disabled step would free. It reads nothing.
+type Reclaimer interface {
+	ReclaimableBytes(t Target) int64
+}
+
 // Disabled returns the result of a step that the configuration disables, and whether it does. It uses
 // only the table's metadata.
-func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
+func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 	code, isTableDisabled := t.Runner.tableDisabled(t.Table.Identifier(), t.Table.Properties())
-	switch {
-	case st.Recovers:
+	switch enabled := t.Policy.Switch(op.Traits().Name); {
+	case op.Traits().Recovers:
 		return result.Step{}, false
 	case isTableDisabled:
-	case st.Enabled != nil && !*st.Enabled(&t.Policy) && t.ValidateProperties(st.Name+".enabled") == nil:
+	case enabled != nil && !*enabled && t.ValidateProperties(op.Traits().Name+".enabled") == nil:
 		code = result.StepDisabled
 	default:
 		return result.Step{}, false
 	}
 
-	rep := notStarted(st, code)
-	rep.Branch = branchview.Label(t.viewFor(st))
+	rep := notStarted(op, code)
+	rep.Branch = branchview.Label(t.viewFor(op))
 	if code == result.StepDisabled {
-		rep.Detail = t.optOut(st)
-		if st.Reclaimable != nil {
-			rep.ReclaimableBytes = st.Reclaimable(t)
+		rep.Detail = t.optOut(op)
+		if reclaimer, ok := op.(Reclaimer); ok {
+			rep.ReclaimableBytes = reclaimer.ReclaimableBytes(t)
 		}
 		_ = report.Explain(&rep, "", nil) // It returns no error of its own.
 	}
@@ -47,42 +70,42 @@ func (t Target) Disabled(st Step) (_ result.Step, disabled bool) {
 }
 
 // notStarted returns the result of a step that had no reason to start.
-func notStarted(st Step, code result.Code) result.Step {
-	rep := result.Step{Step: st.Name, Status: outcome.NothingToDo, Code: code}
+func notStarted(op Operation, code result.Code) result.Step {
+	rep := result.Step{Step: op.Traits().Name, Status: outcome.NothingToDo, Code: code}
 	_ = report.Explain(&rep, "", nil) // It returns no error of its own.
 	return rep
 }
 
 // viewFor returns the table as a step sees it. The branch may not exist.
-func (t Target) viewFor(st Step) *table.Table {
-	if st.FollowsBranch {
+func (t Target) viewFor(op Operation) *table.Table {
+	if op.Traits().FollowsBranch {
 		return t.policyView()
 	}
 	return branchview.Main(t.Table)
 }
 
 // runStep runs and logs a step, unless it depends on an invalid table property.
-func (t Target) runStep(ctx context.Context, st Step) (result.Step, error) {
-	if rep, isPostponed := t.postponed(ctx, st); isPostponed {
+func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) {
+	if rep, isPostponed := t.postponed(ctx, op); isPostponed {
 		return rep, nil
 	}
-	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+st.Name, "planning")
+	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+op.Traits().Name, "planning")
 	defer t.Task.Done()
 	t.beginAttempt(ctx, running)
 
-	err := t.ValidateProperties(st.Name)
+	err := t.ValidateProperties(op.Traits().Name)
 	var rep result.Step
 	if err == nil {
 		started := time.Now()
-		if rep, err = t.RunIfApplicable(ctx, st); t.wasDroppedDuringStep(ctx, err) {
-			dropped := notStarted(st, result.TableDropped)
+		if rep, err = t.RunIfApplicable(ctx, op); t.wasDroppedDuringStep(ctx, err) {
+			dropped := notStarted(op, result.TableDropped)
 			dropped.KeptFiles = rep.KeptFiles
 			return dropped, nil
 		}
-		t.remember(ctx, st, started, rep, err)
+		t.remember(ctx, op, started, rep, err)
 	}
 	if err != nil && rep.Step == "" {
-		rep = result.Step{Step: st.Name, Status: outcome.Failed, Reason: err.Error()}
+		rep = result.Step{Step: op.Traits().Name, Status: outcome.Failed, Reason: err.Error()}
 	}
 
 	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
@@ -118,22 +141,22 @@ func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 // RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is
 // reported without an error, because it would otherwise fail every scheduled run. A panic is returned as an
 // error, so that the other tables are still maintained.
-func (t Target) RunIfApplicable(ctx context.Context, st Step) (_ result.Step, err error) {
+func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Step, err error) {
 	defer parallel.Recover(&err)
-	t, err = t.OnBranch(branchview.Name(t.viewFor(st)))
+	t, err = t.OnBranch(branchview.Name(t.viewFor(op)))
 	if err != nil {
-		return t.rejectBranch(st, err)
+		return t.rejectBranch(op, err)
 	}
 	if t.explicit {
-		return deferOnMaxDuration(st.Run(ctx, t))
+		return deferOnMaxDuration(op.Run(ctx, t))
 	}
 
 	// Every step reads manifests, and encrypted manifests would look corrupt.
 	if limitation, reason := support.TableLimitation(t.Table); limitation == outcome.LimitationEncryption {
-		return result.Step{Step: st.Name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
+		return result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 
-	rep, err := st.Run(ctx, t)
+	rep, err := op.Run(ctx, t)
 	rep.Limitation = catalog.LimitationOf(err)
 	outOfTime := errors.Is(err, ErrMaxDuration)
 	if outOfTime {
@@ -162,8 +185,8 @@ func (t Target) RunIfApplicable(ctx context.Context, st Step) (_ result.Step, er
 
 // rejectBranch reports an error from OnBranch. A run over many tables skips those that lack the branch.
 // If the command names the table or the step, the name of the branch is more likely a mistake.
-func (t Target) rejectBranch(st Step, err error) (result.Step, error) {
-	rep := result.Step{Step: st.Name, Branch: branchview.Label(t.viewFor(st)), Status: outcome.Failed, Reason: err.Error()}
+func (t Target) rejectBranch(op Operation, err error) (result.Step, error) {
+	rep := result.Step{Step: op.Traits().Name, Branch: branchview.Label(t.viewFor(op)), Status: outcome.Failed, Reason: err.Error()}
 	if t.explicit || t.named || !LacksBranch(err) {
 		return rep, err
 	}

@@ -37,7 +37,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	ctx = r.TableContext(ctx, ident)
 	var tgt, stepTarget Target
 	tableHint := hint{tracksAttempts: len(j.selection.Chosen) > 1}
-	for i, st := range j.Steps {
+	for i, op := range j.Steps {
 		if ctx.Err() != nil && len(out.Steps) == 0 {
 			fail(fmt.Errorf("%s was not started: %w", out.Table, context.Cause(ctx)))
 			break
@@ -46,32 +46,36 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			out.Reason = report.StepsNotStarted(out, ErrMaxDuration)
 			break
 		}
-		if code, disabled := r.tableDisabled(ident, nil); disabled && !st.Recovers { // Check before loading, which may fail.
-			out.Steps = append(out.Steps, notStarted(st, code))
+		if code, disabled := r.tableDisabled(ident, nil); disabled && !op.Traits().Recovers { // Check before loading, which may fail.
+			out.Steps = append(out.Steps, notStarted(op, code))
 			continue
 		}
 
-		err := r.refresh(ctx, &tgt, ident, st, &out)
+		done, err := r.refresh(ctx, &tgt, ident, op)
+		out.Steps = append(out.Steps, done...)
 		if !j.selection.IsNamed(ident) && r.WasDropped(ctx, ident, err) {
-			out.Steps = append(out.Steps, notStarted(st, result.TableDropped))
+			out.Steps = append(out.Steps, notStarted(op, result.TableDropped))
 			break
 		}
-		if rep, skipped := j.skipUnloadable(st, err); skipped {
-			out.Steps = append(out.Steps, rep)
+		if limitation := catalog.LimitationOf(err); limitation != "" && !j.Explicit {
+			out.Steps = append(out.Steps, result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: err.Error(), Limitation: limitation})
 			break
 		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
 			fail(err)
 			break
 		}
+		if tgt.Table == nil {
+			break
+		}
 
 		if len(out.Steps) == 0 {
 			tgt.warnAboutProperties()
 		}
-		stepTarget = tgt.forStep(st, j)
+		stepTarget = tgt.forStep(op, j)
 		stepTarget.hint = &tableHint
 		stepTarget.Earlier = out.Steps
-		if rep, disabled := stepTarget.Disabled(st); disabled {
+		if rep, disabled := stepTarget.Disabled(op); disabled {
 			out.Steps = append(out.Steps, rep)
 			errs = append(errs, nil)
 			continue
@@ -81,7 +85,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			stepTarget.reserve = r.Budget.TimeLeft() / 10
 		}
 
-		rep, err := stepTarget.runStep(ctx, st)
+		rep, err := stepTarget.runStep(ctx, op)
 		err = outcome.WithCancelCause(ctx, err)
 		if r.DryRun && rep.Status != "" {
 			rep.Reason = report.WithPlanCaveat(rep.Reason, out.Steps)
@@ -112,30 +116,21 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	return out, errs
 }
 
-// refresh loads the table into tgt, unless the previous step has passed on a recent one. It adds the result of
-// Step.RestoreMetadata to out. If a dry run has only planned that step, it returns errNotRestored.
-func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, st Step, out *result.Table) (err error) {
-	if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
-		*tgt, err = r.loadVersion(ctx, ident, st.MetadataLocation, r.Budget.Memory)
-	}
-	if err == nil || st.RestoreMetadata == nil || st.MetadataLocation != "" {
-		return err
-	}
-
-	restored, err := st.RestoreMetadata(ctx, r, ident, err)
-	if err != nil {
-		return err
-	}
-	out.Steps = append(out.Steps, restored)
-	if r.DryRun {
-		return errNotRestored
-	}
-	*tgt, err = r.Load(ctx, ident)
-	tgt.IsRestored = true
-	return err
+// SelfLoading is an Operation that can work on a table that the catalog fails to load.
+type SelfLoading interface {
+	// Load also returns the results of what it did. If the target has no table, the step is finished.
+	Load(ctx context.Context, r *Runner, ident table.Identifier) (Target, []result.Step, error)
 }
 
-var errNotRestored = errors.New("the table can be checked once its metadata file is restored")
+// refresh loads the table into tgt, unless the previous step has passed on a recent one.
+func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, op Operation) (done []result.Step, err error) {
+	if loader, ok := op.(SelfLoading); ok {
+		*tgt, done, err = loader.Load(ctx, r, ident)
+	} else if tgt.Table == nil || ctx.Err() != nil || r.Budget.Now().Sub(tgt.loadedAt) > maxTableAge {
+		*tgt, err = r.Load(ctx, ident)
+	}
+	return done, err
+}
 
 // WasDropped reports whether loadErr means only that a table was dropped: the catalog does not list it either.
 func (r *Runner) WasDropped(ctx context.Context, ident table.Identifier, loadErr error) bool {
@@ -150,16 +145,4 @@ func (r *Runner) WasDropped(ctx context.Context, ident table.Identifier, loadErr
 		}
 	}
 	return true
-}
-
-// skipUnloadable returns the result of a step if loadErr is no failure: a dry run caused it, or a limitation that the job permits.
-func (j Job) skipUnloadable(st Step, loadErr error) (rep result.Step, skipped bool) {
-	if errors.Is(loadErr, errNotRestored) {
-		return result.Step{Step: st.Name, Status: outcome.Planned, Reason: loadErr.Error()}, true
-	}
-	limitation := catalog.LimitationOf(loadErr)
-	if j.Explicit || limitation == "" {
-		return rep, false
-	}
-	return result.Step{Step: st.Name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: limitation}, true
 }

@@ -34,8 +34,6 @@ type Target struct {
 	ManifestsOnly bool
 	// IgnoreDeadline acquires the claim even after the deadline, for a step that works before it does so.
 	IgnoreDeadline bool
-	// IsRestored is true if Step.RestoreMetadata has made the table loadable.
-	IsRestored bool
 	// Earlier has the results of the table's previous steps in this run.
 	Earlier []result.Step
 	Log     zerolog.Logger
@@ -55,11 +53,15 @@ type Loader func(context.Context, table.Identifier) (*table.Table, error)
 
 // Load loads a table and resolves its policy. The error wraps store.ErrReadLimit if the budget is too small for its metadata.
 func (r *Runner) Load(ctx context.Context, ident table.Identifier) (Target, error) {
-	return r.loadVersion(ctx, ident, "", r.Budget.Memory)
+	return r.LoadVersion(ctx, ident, "")
 }
 
-// loadVersion is like Load, but reads the metadata file at location unless that is empty.
-func (r *Runner) loadVersion(ctx context.Context, ident table.Identifier, location string, memory int64) (t Target, err error) {
+// LoadVersion is like Load, but reads the metadata file at location unless that is empty.
+func (r *Runner) LoadVersion(ctx context.Context, ident table.Identifier, location string) (Target, error) {
+	return r.loadWithin(ctx, ident, location, r.Budget.Memory)
+}
+
+func (r *Runner) loadWithin(ctx context.Context, ident table.Identifier, location string, memory int64) (t Target, err error) {
 	ctx = store.WithReadLimit(ctx, memory/store.MetadataExpansion)
 	t = Target{Name: tablename.String(ident), Runner: r, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, loadedAt: r.Budget.Now()}
 	if location != "" {
@@ -86,10 +88,10 @@ func (r *Runner) TableContext(ctx context.Context, ident table.Identifier) conte
 func policyName(ident table.Identifier) string { return strings.Join(ident, ".") }
 
 // forStep returns the target of one of the job's steps.
-func (t Target) forStep(st Step, j Job) Target {
-	if st.Config != nil {
+func (t Target) forStep(op Operation, j Job) Target {
+	if cfg := j.Configs[op.Traits().Name]; cfg != nil {
 		r := *t.Runner
-		r.Config = new(*st.Config)
+		r.Config = new(*cfg)
 		r.Config.IgnoreCase = t.Runner.Config.IgnoreCase
 		t.Runner = &r
 		t.Policy = r.Config.PolicyFor(policyName(t.Table.Identifier()), t.Table.Properties())
@@ -97,15 +99,15 @@ func (t Target) forStep(st Step, j Job) Target {
 
 	t.explicit = j.Explicit
 	t.named = j.selection.IsNamed(t.Table.Identifier())
-	if t.explicit && st.Enabled != nil && (!j.Tables.All || t.optOut(st) == "") {
-		*st.Enabled(&t.Policy) = true
+	if enabled := t.Policy.Switch(op.Traits().Name); t.explicit && enabled != nil && (!j.Tables.All || t.optOut(op) == "") {
+		*enabled = true
 	}
 	return t
 }
 
 // optOut describes the table's own setting that disables a step, or returns "".
-func (t Target) optOut(st Step) string {
-	return t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), st.Name)
+func (t Target) optOut(op Operation) string {
+	return t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), op.Traits().Name)
 }
 
 // IsScheduled reports whether the step is a part of the run command, and may leave work for a later run.

@@ -3,10 +3,23 @@ package maintenance
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 
-	"compactor/internal/action"
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
 	"compactor/internal/check"
+	"compactor/internal/inspect"
+	"compactor/internal/outcome"
+	"compactor/internal/ownership"
+	"compactor/internal/redact"
+	"compactor/internal/report"
 	"compactor/internal/runner"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
+	"compactor/internal/version"
 )
 
 // CheckOptions configures [Maintainer.Check]. The zero value checks the metadata of every branch and tag, and that
@@ -21,7 +34,7 @@ type CheckOptions struct {
 type CheckReport struct {
 	Tables []CheckResult
 
-	raw *action.CheckReport
+	raw *report.Checks
 }
 
 // CheckResult is the result of checking one table.
@@ -45,17 +58,64 @@ type Finding struct {
 // Check looks for missing and corrupt files and for wrong metadata. It only reads, and acquires no claim. The error
 // wraps ErrBroken if a table is broken, and otherwise ErrPartial if files could not be checked. The report is valid even
 // with an error.
-func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (CheckReport, error) {
-	r, err := m.template.NewRun()
+func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (_ CheckReport, err error) {
+	defer markStopped(ctx, &err)
+	r, err := m.newRun()
 	if err := cmp.Or(err, atMostOne("CheckOptions: Ref and AllSnapshots", o.Ref != "", o.AllSnapshots)); err != nil {
 		return CheckReport{}, err
 	}
-	raw, err := action.Check(ctx, r, runner.Tables(tables), check.Options{Ref: o.Ref, AllSnapshots: o.AllSnapshots, ReadData: o.ReadData})
-	err = markStopped(ctx, err)
-	if raw == nil {
+	selection, err := r.Select(ctx, runner.Tables(tables))
+	if err != nil {
 		return CheckReport{}, err
 	}
 
+	options := check.Options{Ref: o.Ref, AllSnapshots: o.AllSnapshots, ReadData: o.ReadData, FindIntact: true}
+	if tables.All {
+		options.Search = func(ctx context.Context, tbl *table.Table) (*ownership.Neighbors, error) {
+			return r.Index.Search(ctx, r.Catalog, tbl, ownership.Complete)
+		}
+	}
+
+	doc := report.Checks{Program: "compactor", Version: version.Get().Version, At: r.Started, Tables: []check.Report{}}
+	var errs []error
+	fail := func(name string, err error) {
+		doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(err.Error())})
+		doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: check.Report{Table: name}, Err: err})
+		errs = append(errs, outcome.WithCancelCause(ctx, err))
+	}
+	for _, failure := range selection.Failures {
+		fail(failure.Name, failure.Err)
+	}
+	r.Progress.SetTables(len(selection.Chosen))
+	for _, ident := range selection.Chosen {
+		r.Progress.NextTable()
+		switch rep, err := checkTable(ctx, r, ident, options); {
+		case !selection.IsNamed(ident) && r.WasDropped(ctx, ident, err):
+		case !selection.IsNamed(ident) && checkLimitation(rep, err) != "":
+			doc.Unsupported++
+			r.Log.Info().Str("table", tablename.String(ident)).Str("limitation", string(checkLimitation(rep, err))).Msg("table cannot be checked")
+		case err != nil:
+			fail(tablename.String(ident), err)
+		default:
+			doc.Tables = append(doc.Tables, rep)
+			doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: rep})
+			errs = append(errs, checkOutcome(rep))
+		}
+	}
+
+	outcomes := map[string]error{}
+	for _, t := range doc.Outcomes {
+		outcomes[t.Report.Table] = t.Err
+	}
+	doc.Gone = r.Gone(selection, outcomes)
+
+	worst := outcome.MostSevere(errs...)
+	doc.ExitCode = outcome.Of(worst).ExitCode
+	r.Deliver(&doc)
+	return newCheckReport(&doc), worst
+}
+
+func newCheckReport(raw *report.Checks) CheckReport {
 	rep := CheckReport{raw: raw}
 	for _, t := range raw.Outcomes {
 		out := CheckResult{Table: t.Report.Table, Status: string(t.Report.Status), Err: t.Err}
@@ -64,11 +124,54 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 		}
 		rep.Tables = append(rep.Tables, out)
 	}
-	return rep, err
+	return rep
 }
 
 // MarshalJSON returns the JSON report of "compactor check", or null if the check did not start.
 func (r CheckReport) MarshalJSON() ([]byte, error) { return marshalRedacted(r.raw) }
 
-// Raw is for the compactor command, and its type may change at any time. It is nil if the check did not start.
-func (r CheckReport) Raw() *action.CheckReport { return r.raw }
+func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o check.Options) (check.Report, error) {
+	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
+	defer task.Done()
+
+	ctx = r.TableContext(ctx, ident)
+	o.Memory = r.Budget.Memory - runner.BaseMemory
+	o.Progress = task.SetFiles
+	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }
+	tbl, err := o.Reload(store.WithReadLimit(ctx, r.Budget.Memory/store.MetadataExpansion))
+	if errors.Is(err, table.ErrInvalidMetadata) {
+		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
+	}
+	if err != nil {
+		return check.Unloadable(ctx, r.Catalog, ident, err, o)
+	}
+
+	o.CanRepoint = r.Catalog.IsMetastore()
+	rep, err := check.Table(ctx, tbl, o)
+	if errors.Is(err, check.ErrUnknownRef) {
+		err = outcome.Usagef("--branch %v", err)
+	}
+	return rep, err
+}
+
+// checkLimitation returns the trait of a healthy table that has prevented its check, or "". As in run, such a
+// table must not fail every scheduled check.
+func checkLimitation(rep check.Report, err error) outcome.Limitation {
+	isEncrypted := slices.ContainsFunc(rep.Findings, func(f check.Finding) bool { return errors.Is(f.Err, check.ErrEncrypted) })
+	if isEncrypted && rep.Status == check.Incomplete {
+		return outcome.LimitationEncryption
+	}
+	return catalog.LimitationOf(err)
+}
+
+// checkOutcome returns the error that determines the exit code for a report.
+func checkOutcome(rep check.Report) error {
+	switch rep.Status {
+	case check.Broken:
+		return fmt.Errorf("%s: %w", rep.Table, outcome.ErrBroken)
+	case check.Incomplete:
+		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, outcome.ErrPartial)
+	default:
+		return nil
+	}
+}

@@ -3,14 +3,23 @@ package maintenance
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
+	"compactor/internal/commit"
+	"compactor/internal/engine"
+	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/parallel"
+	"compactor/internal/parquet/splice"
+	"compactor/internal/planner"
+	"compactor/internal/progress"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
+	"compactor/pkg/claim"
 )
 
 // CompactOptions configures [Maintainer.Compact]. A zero field leaves the choice to the table's policy.
@@ -66,15 +75,13 @@ type CompactOptions struct {
 	Remote func(context.Context, []Task) ([]TaskResult, error)
 }
 
-func (o CompactOptions) build() (runner.Step, error) {
-	shard := (*distributed.Shard)(o.Shard)
-	if shard != nil {
-		if err := shard.Validate(); err != nil {
-			return runner.Step{}, err
+func (o CompactOptions) build() (runner.Operation, error) {
+	if o.Shard != nil {
+		if err := distributed.Shard(*o.Shard).Validate(); err != nil {
+			return nil, err
 		}
 	}
-	step := action.Compact(action.CompactRequest{RewriteAll: o.RewriteAll, Verify: o.Verify, Shard: shard, Spark: o.Spark, Remote: o.Remote})
-	return step, atMostOne("CompactOptions: Shard, Spark and Remote", shard != nil, o.Spark, o.Remote != nil)
+	return compactOp(o), atMostOne("CompactOptions: Shard, Spark and Remote", o.Shard != nil, o.Spark, o.Remote != nil)
 }
 
 // CompactResult describes a compaction. In a dry run, the counts of files and bytes are those of the plan.
@@ -117,4 +124,200 @@ func newCompactResult(s result.Step) CompactResult {
 func (m *Maintainer) Compact(ctx context.Context, ident table.Identifier, o CompactOptions) (CompactResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newCompactResult(rep), err
+}
+
+type compactOp CompactOptions
+
+func (op compactOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepCompact, FollowsBranch: true, Distributed: op.isDistributed()}
+}
+
+func (op compactOp) isDistributed() bool { return op.Shard != nil || op.Spark || op.Remote != nil }
+
+func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, err error) {
+	if rep, err := checkColumnFlags(t, result.StepCompact); err != nil {
+		return rep, err
+	}
+
+	o, endProgress := op.options(t)
+	defer endProgress()
+
+	switch {
+	case t.DryRun || !op.isDistributed():
+		rep, err = compact.Run(ctx, o.Commit, o.Rewriter, t.Table, o.Compact)
+	case op.Shard != nil:
+		rep, err = distributed.RunShard(ctx, o, t.Table, distributed.Shard(*op.Shard))
+	case op.Spark:
+		rep, err = distributed.Remote(ctx, o, t.Table, sparkWorkers{t})
+	default:
+		rep, err = distributed.Remote(ctx, o, t.Table, callerWorkers(op.Remote))
+	}
+	return explained(t, rep, err)
+}
+
+// planOptions returns the options of the planner that a policy sets.
+func planOptions(t runner.Target) planner.Options {
+	p := t.Policy.Compact
+	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || hasFlag(t, "target_file_size", "min_input_files", "sort_order", "cluster_by")
+	return planner.Options{
+		RequireGain:              !requestsLayout,
+		TargetFileSize:           int64(p.TargetFileSize),
+		MinFileSize:              int64(p.MinFileSize),
+		MaxFileSize:              int64(p.MaxFileSize),
+		MinInputFiles:            p.MinInputFiles,
+		DeleteFileThreshold:      p.DeleteFileThreshold,
+		DeleteRatioThreshold:     p.DeleteRatioThreshold,
+		ConvertDeletes:           p.RewriteDeletes,
+		EagerDeletes:             p.RewriteDeletes && hasFlag(t, "rewrite_deletes"),
+		MaxOverlap:               p.MaxOverlap,
+		Where:                    p.Where,
+		MinPartitionIdle:         time.Duration(p.MinPartitionIdle),
+		ActivePartitionThreshold: p.ActivePartitionThreshold,
+		StreamMaxAge:             streamMaxAge(t.Policy),
+		MaxFiles:                 p.MaxFilesToRewrite,
+		MaxGroupBytes:            int64(p.MaxFileGroupSize),
+		JobOrder:                 p.RewriteJobOrder,
+		Strategy:                 p.Strategy,
+		SortBy:                   p.SortOrder,
+		ClusterBy:                p.ClusterBy,
+		Memory:                   t.Memory,
+		Reserved:                 runner.ReservedMemory(t.Runner.Budget.ParallelGroups),
+	}
+}
+
+// hasFlag reports whether the command sets one of the given keys of compact, which a policy does for every run.
+func hasFlag(t runner.Target, keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool {
+		flag, _ := t.Runner.Config.FlagOf("defaults.compact." + key)
+		return flag != ""
+	})
+}
+
+// options returns the arguments of a compaction, whether it is distributed or not.
+func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress func()) {
+	r := t.Runner
+	p := t.Policy.Compact
+	o := compact.Options{
+		Plan: planOptions(t),
+		Sort: compact.SortLimits{
+			MaxBytes:       int64(p.MaxFileGroupSize),
+			SpillBytes:     r.Budget.SortableBytes(),
+			IsWorker:       op.Shard != nil,
+			MaxDuration:    r.Budget.MaxDuration,
+			BytesPerSecond: r.Budget.BytesPerSecond / 2, // Every byte is read and then written.
+		},
+		Parallel:          r.Budget.ParallelGroups,
+		TempDir:           r.Budget.TempDir,
+		ClaimOnlyCommits:  p.ClaimScope == "commit",
+		LockingDisabled:   claim.Mode(r.Config.Claim.Mode) == claim.ModeNone,
+		Distributed:       op.isDistributed(),
+		RequestsPerSecond: r.Budget.RequestsPerSecond,
+		DryRun:            t.DryRun,
+		ManifestsOnly:     t.ManifestsOnly,
+	}
+	o.Plan.RewriteAll = op.RewriteAll
+	if p.Where == "" {
+		o.Cold = t.ColdManifests()
+	}
+	if r.Budget.HasDeadline() {
+		o.TimeLeft = t.TimeLeft
+	}
+
+	// Small groups keep rounds short and cores busy. These are the smallest that make progress: twice the
+	// target size, or MaxOverlap+1 times for overlapping files. Sorted groups grow to o.Sort.
+	if plan := &o.Plan; r.Config.Claim.MaxHold > 0 {
+		plan.MaxOverlapBytes = min(plan.MaxGroupBytes, int64(plan.MaxOverlap+1)*plan.TargetFileSize)
+		plan.MaxGroupBytes = min(plan.MaxGroupBytes, 2*plan.TargetFileSize)
+	}
+
+	bars := &groupProgress{sink: r.Progress, table: t.Name, open: map[string]*progress.Task{}}
+	rewriter := engine.New(engine.Options{
+		Memory:         max(0, t.Memory-o.Plan.Reserved),
+		Parallel:       r.Budget.ParallelGroups,
+		TempDir:        r.Budget.TempDir,
+		TempSpace:      r.Budget.TempSpace,
+		Logger:         t.Log,
+		Recompress:     p.Recompress,
+		ServerSideCopy: splice.CopyMode(p.ServerSideCopy),
+		Verify:         op.Verify,
+		Progress:       bars.update,
+	}).WithFaults(runner.Hooked(r, engine.Faults{}))
+
+	return distributed.Options{
+		Commit:   rewriteConfig(t),
+		Rewriter: runner.Hooked[compact.Rewriter](r, rewriter),
+		Compact:  runner.Hooked(r, o),
+		Rewrite:  distributed.RewriteSettings{Recompress: p.Recompress, StoreCopy: p.ServerSideCopy},
+	}, bars.done
+}
+
+func (compactOp) Recurrence(t runner.Target) runner.Recurrence {
+	p, meta := t.Policy, t.Table.Metadata()
+	return runner.Recurrence{
+		Settings: []any{p.Branch, p.Compact, p.Expire.StreamMaxAge, meta.DefaultPartitionSpec(), meta.DefaultSortOrder()},
+		HasAged: func(since time.Time) bool {
+			return planner.HasAged(meta, time.Duration(p.Compact.MinPartitionIdle), since) || hasMoved(t, p.Compact.Where, since)
+		},
+	}
+}
+
+// cheapEntries is the number of manifest entries that cost a run less than its commit.
+const cheapEntries = 1000
+
+// FindCold implements runner.ColdFinder.
+func (compactOp) FindCold(ctx context.Context, t runner.Target, rep result.Step) (cold *snapshot.Cold, err error) {
+	defer parallel.Recover(&err) // It reads manifests after the step, outside the runner's recovery.
+
+	// With a condition or a limit on the files, the compaction may have left work in any manifest.
+	p, head := t.Policy.Compact, t.Table.CurrentSnapshot()
+	if head == nil || p.Where != "" || p.MaxFilesToRewrite > 0 && rep.Groups > 0 {
+		return nil, nil //nolint:nilnil // No manifest is cold.
+	}
+
+	o := planOptions(t).ColdOptions(t.Table, t.ColdManifests(), rep.ManifestsSkipped > 0)
+	o.CheapEntries = cheapEntries
+	o = runner.Hooked(t.Runner, o)
+	if rep.Before.Files <= o.CheapEntries || !t.CanStoreHint(ctx) {
+		return nil, nil //nolint:nilnil // No manifest is cold.
+	}
+
+	// Later runs do not check the cold manifests. A compaction with work has just done that.
+	cold, hasGrown, err := snapshot.FindCold(ctx, t.Table, o)
+	if err == nil && hasGrown && len(rep.Rounds) == 0 {
+		err = commit.Begin(commitConfig(t), result.StepCompact, t.Table).CheckMetadata(ctx, t.Table, "", o.Known)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return cold, nil
+}
+
+// groupProgress shows a progress bar for each file group being rewritten.
+type groupProgress struct {
+	sink  *progress.Sink
+	table string
+	mu    sync.Mutex
+	open  map[string]*progress.Task
+}
+
+func (g *groupProgress) update(p engine.Progress) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	task, ok := g.open[p.Group]
+	if !ok {
+		task = g.sink.Start(g.table+" "+p.Group, p.Bytes)
+		g.open[p.Group] = task
+	}
+	task.Set(p.BytesDone)
+	if p.RowsDone >= p.RowsTotal {
+		task.Done()
+	}
+}
+
+func (g *groupProgress) done() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, task := range g.open {
+		task.Done()
+	}
 }

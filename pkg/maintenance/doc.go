@@ -21,11 +21,12 @@
 //	if err != nil {
 //		return err
 //	}
-//	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.CompactOptions{})
+//	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.RunOptions{})
 //	fmt.Print(report)
 //	return err
 //
-// Methods such as [Maintainer.Expire] run one step on one table, and [Maintainer.Check] looks for corruption.
+// Methods such as [Maintainer.Expire] run one step on one table. [Maintainer.Inspect] reports the health of tables, and
+// [Maintainer.Check] looks for corruption.
 //
 // # Policies and options
 //

@@ -36,7 +36,7 @@ func Example() {
 
 	m, err := maintenance.New(cat, claims, maintenance.Config{})
 	must(err)
-	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.CompactOptions{})
+	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.RunOptions{})
 	must(err)
 
 	for _, t := range report.Tables {

@@ -7,7 +7,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
+	"compactor/internal/config"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -44,17 +45,16 @@ type ExpireOptions struct {
 	CleanExpiredMetadata bool `key:"defaults.expire.clean_expired_metadata"`
 }
 
-func (o ExpireOptions) build() (runner.Step, error) {
+func (o ExpireOptions) build() (runner.Operation, error) {
 	if o.Cutoff.After(time.Now()) {
-		return runner.Step{}, outcome.Usagef("ExpireOptions.Cutoff: %s is in the future", o.Cutoff)
+		return nil, outcome.Usagef("ExpireOptions.Cutoff: %s is in the future", o.Cutoff)
 	}
 	if o.SnapshotIDs != nil && len(o.SnapshotIDs) == 0 {
-		return runner.Step{}, outcome.Usagef("ExpireOptions.SnapshotIDs is empty; use nil to expire snapshots by age")
+		return nil, outcome.Usagef("ExpireOptions.SnapshotIDs is empty; use nil to expire snapshots by age")
 	}
 	locations, err := parseLocations("ExpireOptions.Locations", o.Locations)
-
-	request := expire.Options{Cutoff: o.Cutoff, SnapshotIDs: o.SnapshotIDs, Locations: locations}
-	return action.Expire(request), cmp.Or(err,
+	o.Locations = locations
+	return expireOp(o), cmp.Or(err,
 		atMostOne("ExpireOptions: SnapshotIDs, OlderThan and Cutoff", len(o.SnapshotIDs) > 0, o.OlderThan != 0, !o.Cutoff.IsZero()),
 		atMostOne("ExpireOptions: SnapshotIDs and RetainLast", len(o.SnapshotIDs) > 0, o.RetainLast != 0))
 }
@@ -105,4 +105,87 @@ func newExpireResult(s result.Step) ExpireResult {
 func (m *Maintainer) Expire(ctx context.Context, ident table.Identifier, o ExpireOptions) (ExpireResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newExpireResult(rep), err
+}
+
+// bytesPerCleanupCandidate is the memory budgeted for each file that an expiration may delete. It is twice
+// the typical need, so that the cleanup stays well below the memory limit.
+const bytesPerCleanupCandidate = 192
+
+type expireOp ExpireOptions
+
+func (expireOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepExpire, Precheck: runner.ReadsMetadata}
+}
+
+func (op expireOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
+	o := op.options(t)
+	o.Scheduled = t.IsScheduled()
+	o.SkipPurge = t.IsScheduled() && t.Policy.Orphans.Enabled
+	rep, err := expire.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
+
+	if !o.Cutoff.IsZero() {
+		t.Policy.Expire.OlderThan = config.Duration(time.Since(o.Cutoff).Truncate(time.Second))
+	}
+	if len(o.SnapshotIDs) == 0 {
+		rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepExpire)...)
+		rep.Expire.Retention = maxSnapshotAge(t).String()
+	}
+	return explained(t, rep, err)
+}
+
+// options returns the options of the expire command.
+func (op expireOp) options(t runner.Target) expire.Options {
+	p := t.Policy.Expire
+	o := retention(t.Policy)
+	o.Cutoff = op.Cutoff
+	o.SnapshotIDs = op.SnapshotIDs
+	o.Locations = op.Locations
+	o.CleanExpiredMetadata = p.CleanExpiredMetadata
+	o.Cleanup.DeleteOptions = deleteOptions(t)
+	o.Cleanup.SkipTrash = !p.UseTrash
+	o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
+	o.DryRun = t.DryRun
+	o.MetadataOnly = t.ManifestsOnly
+	return o
+}
+
+func (expireOp) Recurrence(t runner.Target) runner.Recurrence {
+	return runner.Recurrence{
+		Settings: []any{t.Policy.Expire, t.Policy.Orphans},
+		HasAged:  func(time.Time) bool { return expire.IsDue(t.Table.Metadata(), retention(t.Policy), time.Now()) },
+	}
+}
+
+func (expireOp) ReclaimableBytes(t runner.Target) int64 {
+	return forecastExpiration(t, time.Now()).EstimateBytesFreed()
+}
+
+// retention returns the options that decide which snapshots and files a policy keeps.
+func retention(p config.Policy) expire.Options {
+	return expire.Options{
+		OlderThan:           time.Duration(p.Expire.OlderThan),
+		RetainLast:          p.Expire.RetainLast,
+		KeepFiles:           p.Expire.KeepFiles,
+		StreamMaxAge:        streamMaxAge(p),
+		HarmlessSummaryKeys: p.Expire.HarmlessSummaryKeyList(),
+		AllowFlinkV3Upsert:  p.Expire.AllowFlinkV3Upsert,
+	}
+}
+
+// forecastExpiration applies the retention of the table's policy, even if expiration is disabled.
+func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
+	if t.ValidateProperties(result.StepExpire) != nil {
+		return expire.Forecast{BlockedBy: expire.InvalidRetention}
+	}
+	return expire.NewForecast(branchview.Main(t.Table), retention(t.Policy), now)
+}
+
+// maxSnapshotAge returns the retention of main. The branch's own setting overrides the policy.
+func maxSnapshotAge(t runner.Target) config.Duration {
+	for name, ref := range branchview.Main(t.Table).Metadata().Refs() {
+		if name == table.MainBranch && ref.MaxSnapshotAgeMs != nil {
+			return config.Duration(time.UnixMilli(*ref.MaxSnapshotAgeMs).Sub(time.UnixMilli(0))) // Sub does not overflow.
+		}
+	}
+	return t.Policy.Expire.OlderThan
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/action"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -37,7 +36,6 @@ type Config struct {
 	//	tables:
 	//	  - {match: "staging.*", disabled: true}
 	//
-	// The two enabled keys have the effect of the command's --expire and --orphans.
 	// YAML may also set the keys of Spark and of the fields below. Leave out those of the catalog, the object store,
 	// the claimer and metrics: they are validated, but not used.
 	YAML string
@@ -71,13 +69,11 @@ type Config struct {
 }
 
 // Maintainer runs steps on the tables of one catalog. It keeps no state between calls, and is safe for concurrent use.
-type Maintainer struct {
-	template *runner.Runner
-}
+type Maintainer runner.Template
 
 // New returns a Maintainer that locks tables with claimer. It sends no request, and the caller still owns cat and
 // claimer. To rely on the catalog's compare-and-swap alone, open a claimer with claim.ModeNone. A nil claimer permits
-// only dry runs, Check, Tasks and Work. The error wraps ErrInvalid.
+// only dry runs, Inspect, Check, Tasks and Work. The error wraps ErrInvalid.
 func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 	switch {
 	case cat == nil || cat.inner == nil:
@@ -113,7 +109,7 @@ func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 		return nil, outcome.Usagef("Config.Realm is required, because the catalog has no warehouse or name: choose a lock key prefix that all writers use")
 	}
 
-	return FromRunner(&runner.Runner{
+	return (*Maintainer)(runner.NewTemplate(&runner.Runner{
 		Config:  cfg,
 		Catalog: cat.inner,
 		Claimer: claimer,
@@ -127,12 +123,12 @@ func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 			MaxDeletes:     c.MaxDeletes,
 			TempDir:        c.TempDir,
 		},
-	}), nil
+	})), nil
 }
 
-// FromRunner is New for the compactor command, whose settings also come from flags and the environment. Other
-// modules cannot use it.
-func FromRunner(r *runner.Runner) *Maintainer { return &Maintainer{template: r} }
+func (m *Maintainer) newRun(options ...any) (*runner.Runner, error) {
+	return (*runner.Template)(m).NewRun(options...)
+}
 
 // Tables selects tables. A glob matches namespace.table, and its * also matches dots.
 type Tables struct {
@@ -142,25 +138,30 @@ type Tables struct {
 	Exclude []string           // globs
 }
 
-// Step is the options of one step: [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions],
-// [OrphanOptions], [RepairOptions], [RestoreOptions] or [PublishOptions].
-type Step interface {
-	build() (runner.Step, error)
+// RunOptions configures [Maintainer.Run], like the flags of "compactor run". A zero field leaves the choice to the policy.
+type RunOptions struct {
+	// Expire also expires old snapshots and moves their files to the trash. A table can opt out.
+	Expire bool `key:"defaults.expire.enabled"`
+	// Orphans also moves old files that no snapshot references to the trash. A table can opt out.
+	Orphans bool `key:"defaults.orphans.enabled"`
+	// Branch is the branch whose data files and manifests are rewritten. The default is main.
+	Branch string `key:"defaults.branch"`
+	// Verify is as in CompactOptions.
+	Verify bool
 }
 
 // Run applies the steps that each table's policy enables, in this order: compaction, the manifest rewrite, statistics,
-// expiration and orphan removal. Only the first two are enabled by default; see Config.YAML. o overrides the policy
-// of the compaction, and its Branch also applies to the manifest rewrite.
+// expiration and orphan removal. Only the first two are enabled by default.
 //
 // Run is meant to be called regularly. It may leave work that is not yet worth its cost for a later call, and it skips
 // without an error a step that does not apply to a table. It continues after a table fails, and returns the most severe
 // error of any table. The report is valid even with an error.
-func (m *Maintainer) Run(ctx context.Context, tables Tables, o CompactOptions) (Report, error) {
-	compaction, err := o.build()
+func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Report, error) {
+	r, err := m.newRun(o)
 	if err != nil {
 		return Report{}, err
 	}
-	return m.run(ctx, runner.Job{Tables: runner.Tables(tables), Steps: action.Scheduled(compaction)}, o)
+	return runJob(ctx, r, runner.Job{Tables: runner.Tables(tables), Steps: scheduled(o)})
 }
 
 // Apply is like Run, but applies the given steps in order, even if the policy does not enable them. A step that does not
@@ -173,36 +174,41 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 		return Report{}, outcome.Usagef("a step is missing; use Run to apply the steps of the policy")
 	}
 
-	job := runner.Job{Tables: runner.Tables(tables), Explicit: true}
-	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0 && !tables.All
-	for _, step := range steps {
-		st, err := step.build()
-		switch {
-		case err != nil:
-			return Report{}, err
-		case st.Recovers && !isOneTable:
-			return Report{}, outcome.Usagef("%s requires the name of exactly one table", st.Name)
-		case slices.ContainsFunc(job.Steps, func(earlier runner.Step) bool { return earlier.Name == st.Name }):
-			return Report{}, outcome.Usagef("step %s is given twice", st.Name)
-		}
-		if st.Config, err = m.template.Config.WithOptions(step); err != nil {
-			return Report{}, outcome.Mark(ErrInvalid, err)
-		}
-		job.Steps = append(job.Steps, st)
-	}
-	return m.run(ctx, job)
-}
-
-func (m *Maintainer) run(ctx context.Context, job runner.Job, options ...any) (Report, error) {
-	if m.template.Claimer == nil && !m.template.DryRun {
-		return Report{}, outcome.Usagef("the claimer is nil; to change tables without a lock, open one with claim.ModeNone")
-	}
-	r, err := m.template.NewRun(options...)
+	r, err := m.newRun()
 	if err != nil {
 		return Report{}, err
 	}
+
+	job := runner.Job{Tables: runner.Tables(tables), Explicit: true, Configs: map[string]*config.Config{}}
+	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0 && !tables.All
+	for _, step := range steps {
+		op, err := step.build()
+		if err != nil {
+			return Report{}, err
+		}
+		name := op.Traits().Name
+		switch {
+		case op.Traits().Recovers && !isOneTable:
+			return Report{}, outcome.Usagef("%s requires the name of exactly one table", name)
+		case job.Configs[name] != nil:
+			return Report{}, outcome.Usagef("step %s is given twice", name)
+		}
+		if job.Configs[name], err = r.Config.WithOptions(step); err != nil {
+			return Report{}, outcome.Mark(ErrInvalid, err)
+		}
+		job.Steps = append(job.Steps, op)
+	}
+	return runJob(ctx, r, job)
+}
+
+func runJob(ctx context.Context, r *runner.Runner, job runner.Job) (_ Report, err error) {
+	defer markStopped(ctx, &err)
+	if r.Claimer == nil && !r.DryRun {
+		return Report{}, outcome.Usagef("the claimer is nil; to change tables without a lock, open one with claim.ModeNone")
+	}
 	rep, err := r.Run(ctx, job)
-	return newReport(rep), markStopped(ctx, err)
+	r.Deliver(rep)
+	return newReport(rep), err
 }
 
 // applyOne applies one step to one table. If the step does not start, its result has the reason.
@@ -225,11 +231,10 @@ func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step 
 }
 
 // markStopped adds ErrStopped to an error that the end of ctx has caused outside of a step.
-func markStopped(ctx context.Context, err error) error {
-	if err = outcome.WithCancelCause(ctx, err); ctx.Err() != nil && outcome.IsUnclassified(err) {
-		return outcome.Mark(ErrStopped, err)
+func markStopped(ctx context.Context, err *error) {
+	if *err = outcome.WithCancelCause(ctx, *err); ctx.Err() != nil && outcome.IsUnclassified(*err) {
+		*err = outcome.Mark(ErrStopped, *err)
 	}
-	return err
 }
 
 // atMostOne returns an error if several of the named options are set.

@@ -3,12 +3,14 @@ package maintenance
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
+	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/manifests"
 )
 
 // ManifestsOptions configures [Maintainer.RewriteManifests]. A zero field leaves the choice to the table's policy.
@@ -21,7 +23,7 @@ type ManifestsOptions struct {
 	Where string `key:"defaults.manifests.where"`
 }
 
-func (ManifestsOptions) build() (runner.Step, error) { return action.Manifests(), nil }
+func (ManifestsOptions) build() (runner.Operation, error) { return manifestsOp{}, nil }
 
 // ManifestsResult describes a manifest rewrite, or its plan in a dry run.
 type ManifestsResult struct {
@@ -43,4 +45,29 @@ func newManifestsResult(s result.Step) ManifestsResult {
 func (m *Maintainer) RewriteManifests(ctx context.Context, ident table.Identifier, o ManifestsOptions) (ManifestsResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newManifestsResult(rep), err
+}
+
+type manifestsOp struct{}
+
+func (manifestsOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepManifests, FollowsBranch: true}
+}
+
+func (manifestsOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
+	if rep, err := checkColumnFlags(t, result.StepManifests); err != nil {
+		return rep, err
+	}
+
+	p := t.Policy.Manifests
+	o := manifests.Options{TargetSize: int64(p.TargetSize), Where: p.Where, Memory: t.Memory, DryRun: t.DryRun, Cold: t.ColdManifests()}
+	o.SmallFileBytes = planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), int64(t.Policy.Compact.TargetFileSize))
+	rep, err := manifests.Run(ctx, rewriteConfig(t), t.Table, runner.Hooked(t.Runner, o))
+	return explained(t, rep, err)
+}
+
+func (manifestsOp) Recurrence(t runner.Target) runner.Recurrence {
+	return runner.Recurrence{
+		Settings: []any{t.Policy.Branch, t.Policy.Manifests},
+		HasAged:  func(since time.Time) bool { return hasMoved(t, t.Policy.Manifests.Where, since) },
+	}
 }

@@ -7,11 +7,12 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
+	"compactor/internal/config"
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/orphans"
 )
 
 // MinOrphanAge is the lowest OrphanOptions.OlderThan that is accepted without RiskInFlight: 24 hours.
@@ -47,7 +48,7 @@ type OrphanOptions struct {
 	IncludeOtherFiles bool
 }
 
-func (o OrphanOptions) build() (runner.Step, error) {
+func (o OrphanOptions) build() (runner.Operation, error) {
 	var age *time.Duration
 	switch {
 	case !o.Cutoff.IsZero():
@@ -58,10 +59,10 @@ func (o OrphanOptions) build() (runner.Step, error) {
 		age = &o.OlderThan
 	}
 	if age != nil && *age < 0 {
-		return runner.Step{}, outcome.Usagef("OrphanOptions: OlderThan is negative, or Cutoff is in the future")
+		return nil, outcome.Usagef("OrphanOptions: OlderThan is negative, or Cutoff is in the future")
 	}
 
-	return action.Orphans(gc.OrphanOptions{
+	return orphansOp{age: age, request: gc.OrphanOptions{
 		Locations:         o.Locations,
 		Cutoff:            o.Cutoff,
 		RiskInFlight:      o.RiskInFlight,
@@ -69,7 +70,7 @@ func (o OrphanOptions) build() (runner.Step, error) {
 		AcceptLostRefs:    o.AcceptLostRefs,
 		DroppedTables:     o.DroppedTables,
 		IncludeOtherFiles: o.IncludeOtherFiles,
-	}, age), atMostOne("OrphanOptions: OlderThan and Cutoff", o.OlderThan != 0, !o.Cutoff.IsZero())
+	}}, atMostOne("OrphanOptions: OlderThan and Cutoff", o.OlderThan != 0, !o.Cutoff.IsZero())
 }
 
 // OrphanResult describes an orphan removal.
@@ -103,4 +104,47 @@ func newOrphanResult(s result.Step) OrphanResult {
 func (m *Maintainer) Orphans(ctx context.Context, ident table.Identifier, o OrphanOptions) (OrphanResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newOrphanResult(rep), err
+}
+
+type orphansOp struct {
+	request gc.OrphanOptions // the fields that no policy sets
+	age     *time.Duration   // replaces the policy's minimum age, and may be lower than a policy permits
+}
+
+func (orphansOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepOrphans, Precheck: runner.ListsFiles}
+}
+
+func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
+	if op.age != nil {
+		t.Policy.Orphans.OlderThan = config.Duration(*op.age)
+	}
+
+	o := op.request
+	p := t.Policy.Orphans
+	o.OlderThan = time.Duration(p.OlderThan)
+	o.MaxRatio = p.MaxRatio
+	o.TrashDroppedTables = p.TrashDroppedTables
+	o.StreamMaxAge = streamMaxAge(t.Policy)
+	o.DeleteOptions = deleteOptions(t)
+	o.DryRun = t.DryRun
+	o.MetadataOnly = t.ManifestsOnly
+	for _, earlier := range t.Earlier {
+		if earlier.Expire != nil {
+			o.Expiring = earlier.Expire.Files.Unreferenced
+		}
+	}
+
+	rep, err := orphans.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
+	rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepOrphans)...)
+	return explained(t, rep, err)
+}
+
+// Recurrence spaces the searches, each of which reads the table's history and lists its files. An orphan
+// stays at most a third longer than its minimum age.
+func (orphansOp) Recurrence(t runner.Target) runner.Recurrence {
+	return runner.Recurrence{
+		Settings: []any{t.Policy.Orphans, t.Table.Properties()["gc.enabled"]},
+		Interval: time.Duration(t.Policy.Orphans.OlderThan) / 3,
+	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -47,30 +47,13 @@ type RepairOptions struct {
 	DiscardCommits []string
 }
 
-func (o RepairOptions) build() (runner.Step, error) {
+func (o RepairOptions) build() (runner.Operation, error) {
 	if isRatio := o.MaxMissingRatio >= 0 && o.MaxMissingRatio <= 1; !isRatio {
-		return runner.Step{}, outcome.Usagef("RepairOptions.MaxMissingRatio: %v is not between 0 and 1", o.MaxMissingRatio)
+		return nil, outcome.Usagef("RepairOptions.MaxMissingRatio: %v is not between 0 and 1", o.MaxMissingRatio)
 	}
 
-	step := action.Repair(action.RepairRequest{
-		Branch:   o.Branch,
-		ReadData: o.ReadData,
-		Drops: repair.Drops{
-			DropMissingFiles:       o.DropMissingFiles,
-			DropMissingDeleteFiles: o.DropMissingDeleteFiles,
-			DropMissingManifests:   o.DropMissingManifests,
-			DropDuplicateFiles:     o.DropDuplicateFiles,
-			AcceptLostDeletes:      o.AcceptLostDeletes,
-			IgnoreVersions:         o.IgnoreVersions,
-			MaxMissingRatio:        o.MaxMissingRatio,
-			ExpireBroken:           o.ExpireBroken,
-		},
-		RollbackTo:     o.RollbackTo,
-		RepointTo:      o.RepointTo,
-		DiscardCommits: o.DiscardCommits,
-	})
 	drops := o.DropMissingFiles || o.DropMissingDeleteFiles || o.DropMissingManifests || o.DropDuplicateFiles || o.AcceptLostDeletes
-	return step, atMostOne("RepairOptions: RollbackTo, RepointTo, DiscardCommits and the Drop or Accept fields",
+	return (*repairOp)(&o), atMostOne("RepairOptions: RollbackTo, RepointTo, DiscardCommits and the Drop or Accept fields",
 		o.RollbackTo != nil, o.RepointTo != "", len(o.DiscardCommits) > 0, drops)
 }
 
@@ -109,4 +92,78 @@ func newRepairResult(s result.Step) RepairResult {
 func (m *Maintainer) Repair(ctx context.Context, ident table.Identifier, o RepairOptions) (RepairResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newRepairResult(rep), err
+}
+
+// repairOp takes no fix from the policy, so that no policy can drop rows or select another branch than the one in a
+// finding's command. It serves one table.
+type repairOp RepairOptions
+
+func (*repairOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepRepair, Recovers: true}
+}
+
+// Load restores the table's metadata file if that is necessary.
+func (op *repairOp) Load(ctx context.Context, r *runner.Runner, ident table.Identifier) (runner.Target, []result.Step, error) {
+	t, err := r.LoadVersion(ctx, ident, op.RepointTo)
+	if err == nil || op.RepointTo != "" {
+		return t, nil, err
+	}
+
+	checked, err := check.Unloadable(ctx, r.Catalog, ident, err, check.Options{IgnoreCopies: op.IgnoreVersions})
+	if err != nil {
+		return t, nil, err
+	}
+	restored, err := repair.RestoreMetadata(ctx, checked.Findings[0], r.DryRun)
+	if err != nil {
+		return t, nil, err
+	}
+	if r.DryRun {
+		rest := result.Step{Step: result.StepRepair, Status: outcome.Planned, Reason: "the table can be checked once its metadata file is restored"}
+		return t, []result.Step{restored, rest}, nil
+	}
+
+	// No check or dry run could show what the other fixes do to a table that did not load.
+	*op = repairOp{Branch: op.Branch, ReadData: op.ReadData, DiscardCommits: op.DiscardCommits}
+	t, err = r.Load(ctx, ident)
+	return t, []result.Step{restored}, err
+}
+
+func (op *repairOp) Run(ctx context.Context, t runner.Target) (rep result.Step, err error) {
+	view, err := t.OnBranch(op.Branch)
+	if err != nil {
+		return rep, err
+	}
+
+	t.IgnoreDeadline = true
+	t.Memory -= runner.BaseMemory
+	o := repair.Options{
+		Drops: repair.Drops{
+			DropMissingFiles:       op.DropMissingFiles,
+			DropMissingDeleteFiles: op.DropMissingDeleteFiles,
+			DropMissingManifests:   op.DropMissingManifests,
+			DropDuplicateFiles:     op.DropDuplicateFiles,
+			AcceptLostDeletes:      op.AcceptLostDeletes,
+			IgnoreVersions:         op.IgnoreVersions,
+			MaxMissingRatio:        op.MaxMissingRatio,
+			ExpireBroken:           op.ExpireBroken,
+		},
+		ReadData:            op.ReadData,
+		Memory:              t.Memory,
+		DryRun:              t.DryRun,
+		Progress:            t.Task.SetFiles,
+		StreamMaxAge:        streamMaxAge(t.Policy),
+		HarmlessSummaryKeys: t.Policy.Expire.HarmlessSummaryKeyList(),
+		AllowFlinkV3Upsert:  t.Policy.Expire.AllowFlinkV3Upsert,
+	}
+	switch cfg := commitConfig(t); {
+	case len(op.DiscardCommits) > 0:
+		rep, err = repair.DiscardCommits(ctx, cfg, t.Table, op.DiscardCommits, o)
+	case op.RepointTo != "":
+		rep, err = repair.Repoint(ctx, cfg, t.Runner.Catalog, t.Table, o)
+	case op.RollbackTo != nil:
+		rep, err = repair.RollBack(ctx, cfg, view.Table, *op.RollbackTo, o)
+	default:
+		rep, err = repair.Run(ctx, cfg, view.Table, o)
+	}
+	return explained(t, rep, err)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/restore"
@@ -21,10 +20,10 @@ type RestoreOptions struct {
 	Locations []string
 }
 
-func (o RestoreOptions) build() (runner.Step, error) {
+func (o RestoreOptions) build() (runner.Operation, error) {
 	locations, err := parseLocations("RestoreOptions.Locations", o.Locations)
-	step := action.Restore(restore.Options{Run: o.Run, AllRuns: o.AllRuns, Locations: locations})
-	return step, cmp.Or(err, atMostOne("RestoreOptions: Run and AllRuns", o.Run != "", o.AllRuns))
+	o.Locations = locations
+	return restoreOp{o}, cmp.Or(err, atMostOne("RestoreOptions: Run and AllRuns", o.Run != "", o.AllRuns))
 }
 
 // RestoreResult describes a table's trash and the files that were restored, or would be in a dry run.
@@ -62,4 +61,16 @@ func newRestoreResult(s result.Step) RestoreResult {
 func (m *Maintainer) Restore(ctx context.Context, ident table.Identifier, o RestoreOptions) (RestoreResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newRestoreResult(rep), err
+}
+
+type restoreOp struct{ options RestoreOptions }
+
+func (restoreOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepRestore, Recovers: true}
+}
+
+func (op restoreOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
+	o := restore.Options{Run: op.options.Run, AllRuns: op.options.AllRuns, Locations: op.options.Locations, DryRun: t.DryRun}
+	rep, err := restore.Run(ctx, commitConfig(t), t.Table, o)
+	return explained(t, rep, err)
 }

@@ -88,9 +88,6 @@ func marshalRedacted(v any) ([]byte, error) {
 	return []byte(redact.String(string(encoded))), nil
 }
 
-// Raw is for the compactor command, and its type may change at any time. It is nil if the run did not start.
-func (r Report) Raw() *runner.Report { return r.raw }
-
 // Result holds what the results of all steps have in common.
 type Result struct {
 	Status Status

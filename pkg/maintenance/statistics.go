@@ -6,9 +6,9 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/action"
 	"compactor/internal/result"
 	"compactor/internal/runner"
+	"compactor/internal/step/statistics"
 )
 
 // StatisticsOptions configures [Maintainer.Statistics]. A zero field leaves the choice to the table's policy.
@@ -19,9 +19,7 @@ type StatisticsOptions struct {
 	NoPartitions bool
 }
 
-func (o StatisticsOptions) build() (runner.Step, error) {
-	return action.Statistics(o.NoPartitions), nil
-}
+func (o StatisticsOptions) build() (runner.Operation, error) { return statisticsOp(o), nil }
 
 // StatisticsResult describes the statistics that were computed.
 type StatisticsResult struct {
@@ -61,4 +59,30 @@ func newStatisticsResult(s result.Step) StatisticsResult {
 func (m *Maintainer) Statistics(ctx context.Context, ident table.Identifier, o StatisticsOptions) (StatisticsResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newStatisticsResult(rep), err
+}
+
+type statisticsOp StatisticsOptions
+
+func (statisticsOp) Traits() runner.Traits {
+	return runner.Traits{Name: result.StepStatistics}
+}
+
+func (op statisticsOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
+	if rep, err := checkColumnFlags(t, result.StepStatistics); err != nil {
+		return rep, err
+	}
+
+	t.IgnoreDeadline = true
+	rep, err := statistics.Run(ctx, commitConfig(t), t.Table, statistics.Options{
+		Columns:      t.Policy.Statistics.Columns,
+		NoPartitions: op.NoPartitions || !t.Policy.Statistics.Partitions,
+		Memory:       t.Memory,
+		DryRun:       t.DryRun,
+		Progress:     func(done, total int) { t.Task.SetFiles("reading", done, total) },
+	})
+	return explained(t, rep, err)
+}
+
+func (statisticsOp) Recurrence(t runner.Target) runner.Recurrence {
+	return runner.Recurrence{Settings: t.Policy.Statistics}
 }

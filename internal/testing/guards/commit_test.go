@@ -103,7 +103,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "late deletes of ColdFront's writers are rebased",
-		file:        "internal/action/action.go",
+		file:        "pkg/maintenance/step.go",
 		snippet:     "r.Claimer != nil &&",
 		replacement: "false &&",
 		test:        "TestColdFront_BusyWritersKeepTheirDeletes",

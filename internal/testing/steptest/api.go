@@ -24,24 +24,25 @@ import (
 // Apply runs a step through the public API, and returns all details of its result.
 func (f *Fixture) Apply(step maintenance.Step) (result.Step, error) {
 	f.T.Helper()
-	m, options := f.maintainer(step)
-	rep, err := m.Apply(f.context(), maintenance.Tables{Names: []table.Identifier{f.ident()}}, options)
-	if rep.Raw() == nil || len(rep.Raw().Tables[0].Steps) == 0 {
+	var rep *runner.Report
+	m, options := f.maintainer(reportingTo(&rep, step))
+	_, err := m.Apply(f.context(), maintenance.Tables{Names: []table.Identifier{f.ident()}}, options)
+	if rep == nil || len(rep.Tables[0].Steps) == 0 {
 		return result.Step{}, err
 	}
-	return rep.Raw().Tables[0].Steps[0], err
+	return rep.Tables[0].Steps[0], err
 }
 
 // Run does a scheduled run through the public API, and returns the result of each step by name.
 func (f *Fixture) Run(compaction maintenance.Step) (map[string]result.Step, error) {
-	m, options := f.maintainer(compaction)
-	o, ok := options.(maintenance.CompactOptions)
-	require.True(f.T, ok)
-	rep, err := m.Run(f.context(), maintenance.Tables{Names: []table.Identifier{f.ident()}}, o)
-	require.NotNil(f.T, rep.Raw(), "%v", err)
+	var rep *runner.Report
+	m, options := f.maintainer(reportingTo(&rep, compaction))
+	require.Equal(f.T, maintenance.CompactOptions{Verify: f.Verify}, options, "a run is tuned by Settings")
+	_, err := m.Run(f.context(), maintenance.Tables{Names: []table.Identifier{f.ident()}}, maintenance.RunOptions{Verify: f.Verify})
+	require.NotNil(f.T, rep, "%v", err)
 
 	steps := make(map[string]result.Step)
-	for _, s := range rep.Raw().Tables[0].Steps {
+	for _, s := range rep.Tables[0].Steps {
 		steps[s.Step] = s
 	}
 	return steps, err
@@ -105,6 +106,12 @@ func DryRun(step maintenance.Step, dryRun bool) maintenance.Step {
 	return Tuned(step, func(r *runner.Runner) { r.DryRun = dryRun })
 }
 
+func reportingTo(rep **runner.Report, step maintenance.Step) maintenance.Step {
+	return Tuned(step, func(r *runner.Runner) {
+		r.OnReport = func(report any) { *rep, _ = report.(*runner.Report) }
+	})
+}
+
 type tunedStep struct {
 	maintenance.Step
 
@@ -147,7 +154,7 @@ func (f *Fixture) maintainer(step maintenance.Step) (*maintenance.Maintainer, ma
 		},
 	}
 	r.TestHook(r)
-	return maintenance.FromRunner(r), step
+	return (*maintenance.Maintainer)(runner.NewTemplate(r)), step
 }
 
 // inject replaces a dependency of a step with the fixture's.

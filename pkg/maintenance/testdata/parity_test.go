@@ -115,7 +115,7 @@ func TestParity_EveryStep(t *testing.T) {
 				var err error
 				switch command.line {
 				case "run":
-					report, err = m.Run(t.Context(), tables, maintenance.CompactOptions{})
+					report, err = m.Run(t.Context(), tables, maintenance.RunOptions{})
 				case "check":
 					report, err = m.Check(t.Context(), tables, maintenance.CheckOptions{})
 				default:

@@ -160,7 +160,7 @@ func Run(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		Run: func(s *session.Session) (maintenance.Report, error) {
 			tables := maintenance.Tables{Names: []table.Identifier{resolveView(c.Context, s, ident)}}
 			rep, err := s.Maintainer().Apply(c.Context, tables, steps...)
-			raw = rep.Raw()
+			raw = session.FullReport[runner.Report](s)
 			if raw != nil && skippedOnlyForSortKey(raw.Tables[0]) {
 				raw.ExitCode, raw.Tables[0].ExitCode = 0, 0
 				return rep, nil

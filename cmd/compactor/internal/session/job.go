@@ -32,43 +32,44 @@ type Job struct {
 func (j Job) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	j.Options.HasBudget = true
 	s, err := Open(c, env, j.Options)
-	var rep maintenance.Report
 	if err == nil {
 		defer s.Close()
-		rep, err = j.connectAndRun(c.Context, s)
+		err = j.connectAndRun(c.Context, s)
 	}
+	rep := FullReport[runner.Report](s)
 
 	if !cmdline.Bool(c, "dry-run") && !j.NoMetrics {
-		raw := cmp.Or(rep.Raw(), runner.NewReport(time.Now(), outcome.WithCancelCause(c.Context, err)))
+		raw := cmp.Or(rep, runner.NewReport(time.Now(), outcome.WithCancelCause(c.Context, err)))
 		PublishMetrics(c.Context, c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, raw.Run, raw.Gone) })
 	}
-	if rep.Raw() == nil {
+	if rep == nil {
 		return nil, err
 	}
-	return cmdline.NewDocument(rep.Raw(), func(w io.Writer) error { return report.Write(w, rep.Raw().Run, cmdline.ReportOptions(c, env)) }), err
+	return cmdline.NewDocument(rep, func(w io.Writer) error { return report.Write(w, rep.Run, cmdline.ReportOptions(c, env)) }), err
 }
 
-func (j Job) connectAndRun(ctx context.Context, s *Session) (rep maintenance.Report, err error) {
+func (j Job) connectAndRun(ctx context.Context, s *Session) error {
 	defer s.Runner.Progress.Close()
 	if j.Validate != nil {
 		if err := j.Validate(s.Config); err != nil {
-			return rep, err
+			return err
 		}
 	}
 
 	// A misconfigured claim fails before any request to the catalog or the object store.
 	if !s.Runner.DryRun {
 		if err := s.OpenClaim(ctx, 0); err != nil {
-			return rep, err
+			return err
 		}
 	}
 	if err := s.OpenCatalog(ctx, s.CatalogOptions()); err != nil {
-		return rep, err
+		return err
 	}
 	if !s.Runner.DryRun {
 		s.LogIfClaimUnconfigured()
 	}
-	return j.Run(s)
+	_, err := j.Run(s)
+	return err
 }
 
 // PublishMetrics calls publish with the configured target. A failure is logged and does not fail the command. If s

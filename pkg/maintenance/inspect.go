@@ -1,13 +1,13 @@
-package action
+package maintenance
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
@@ -33,49 +33,82 @@ import (
 	"compactor/internal/version"
 )
 
-// Inspection is the result of Inspect.
-type Inspection struct {
-	Program  string              `json:"program"`
-	Version  string              `json:"version"`
-	At       time.Time           `json:"at"`
-	ExitCode int                 `json:"exit_code"`
-	Tables   []inspect.Health    `json:"tables"`
-	Failed   []inspect.Failure   `json:"failed,omitempty"`
-	Skipped  []SkippedInspection `json:"skipped,omitempty"`
-	Error    string              `json:"error,omitempty"` // failure to write the HTML report
-}
-
-// SkippedInspection is a table that --all or a glob selected, but that lacks the branch.
-type SkippedInspection struct {
-	Table  string `json:"table"`
-	Reason string `json:"reason"`
-}
-
-// InspectOptions selects the parts of an inspection that need further requests.
+// InspectOptions configures [Maintainer.Inspect].
 type InspectOptions struct {
-	List  bool // list the tables' locations
-	Plots bool // fill in inspect.Health.History
+	// Branch is the branch to inspect. The default is main.
+	Branch string `key:"defaults.branch"`
+	// Where counts only the files that may match a SQL condition.
+	Where string `key:"defaults.compact.where"`
+	// EstimateOrphans lists each table's location.
+	EstimateOrphans bool
+	// History reads earlier snapshots, for the charts of [InspectReport.WriteHTML].
+	History bool
 }
 
-// inspector inspects the tables of a dry run.
-type inspector struct {
-	runner *runner.Runner
-	opts   InspectOptions
+// InspectReport is the result of [Maintainer.Inspect].
+type InspectReport struct {
+	Tables []Health // those that could be read; the table that gains most from compaction comes first
+
+	raw *inspect.Report
 }
 
-// Inspect reports the health of the selected tables and what a run would do, and returns their most severe error. It
-// makes r a dry run. The result is nil if no table was selected or ctx has ended.
-func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, o InspectOptions) (*Inspection, error) {
+// Health describes the files of one table. The JSON report has more details.
+type Health struct {
+	Table string // namespace.table
+
+	DataFiles, SmallFiles int64
+	DeleteFiles           int64 // including deletion vectors
+	Manifests, Snapshots  int
+	DataBytes             int64
+	ReclaimableBytes      int64    // by expiration and, with EstimateOrphans, by orphan removal
+	ScanCost              float64  // of a full scan, as a multiple of that after a rewrite; 0 if unknown
+	Due                   []string // the steps for which Run would find work, such as "compact"
+}
+
+func newHealth(h inspect.Health) Health {
+	out := Health{
+		Table:     h.Table,
+		DataFiles: h.Data.Files, SmallFiles: h.Data.SmallFiles,
+		DeleteFiles: h.Deletes.PositionFiles + h.Deletes.Vectors + h.Deletes.EqualityFiles,
+		Manifests:   h.Manifests.Count, Snapshots: h.Snapshots.Count,
+		DataBytes: h.Data.Bytes, ReclaimableBytes: h.Storage.Reclaimable,
+		ScanCost: h.ScanCost,
+	}
+	for _, step := range h.Steps {
+		if step.Due {
+			out.Due = append(out.Due, step.Step)
+		}
+	}
+	return out
+}
+
+// MarshalJSON returns the JSON report of "compactor inspect", or null if the inspection did not finish.
+func (r InspectReport) MarshalJSON() ([]byte, error) { return marshalRedacted(r.raw) }
+
+// WriteHTML writes the self-contained page of "compactor inspect --html".
+func (r InspectReport) WriteHTML(w io.Writer) error {
+	d := cmp.Or(r.raw, &inspect.Report{})
+	return inspect.Page{Version: d.Version, At: d.At, Tables: d.Tables, Failed: d.Failed}.WriteHTML(w)
+}
+
+// Inspect reports the health of tables and what Run would do. It reads only metadata, and acquires no claim. It
+// continues after a table fails, and returns the most severe error of any table. The report is valid even with an error.
+func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOptions) (rep InspectReport, err error) {
+	defer markStopped(ctx, &err)
+	r, err := m.newRun(o)
+	if err != nil {
+		return rep, err
+	}
 	r.DryRun = true
-	selection, err := r.Select(ctx, tables)
+	selection, err := r.Select(ctx, runner.Tables(tables))
 	if err == nil {
 		err = r.FindReadOnlyTables(ctx)
 	}
 	if err != nil {
-		return nil, err
+		return rep, err
 	}
 
-	doc := &Inspection{Program: "compactor", Version: version.Get().Version, At: r.Budget.Now().UTC(), Tables: []inspect.Health{}}
+	doc := &inspect.Report{Program: "compactor", Version: version.Get().Version, At: r.Budget.Now().UTC(), Tables: []inspect.Health{}}
 	var errs []error
 	for _, failure := range selection.Failures {
 		doc.Failed = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())})
@@ -87,7 +120,7 @@ func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, o Insp
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
 		if runner.LacksBranch(err) && !selection.IsNamed(ident) {
-			doc.Skipped = append(doc.Skipped, SkippedInspection{Table: name, Reason: err.Error()})
+			doc.Skipped = append(doc.Skipped, inspect.SkippedTable{Table: name, Reason: err.Error()})
 			continue
 		}
 		if err != nil {
@@ -99,12 +132,24 @@ func Inspect(ctx context.Context, r *runner.Runner, tables runner.Tables, o Insp
 	}
 
 	if ctx.Err() != nil {
-		return nil, context.Cause(ctx) // Errors caused by cancellation are not table failures.
+		return rep, context.Cause(ctx) // Errors caused by cancellation are not table failures.
 	}
 	worst := outcome.MostSevere(errs...)
 	doc.Tables = inspect.Ranked(doc.Tables)
 	doc.ExitCode = outcome.Of(worst).ExitCode
-	return doc, worst
+	r.Deliver(doc)
+
+	rep.raw = doc
+	for _, h := range doc.Tables {
+		rep.Tables = append(rep.Tables, newHealth(h))
+	}
+	return rep, worst
+}
+
+// inspector inspects the tables of a dry run.
+type inspector struct {
+	runner *runner.Runner
+	opts   InspectOptions
 }
 
 // inspectConcurrently returns the health or the error of each table. Tables that are too large for a
@@ -166,15 +211,15 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return inspect.Health{}, err
 	}
 
-	h, err := Health(ctx, tgt)
+	h, err := measureHealth(ctx, tgt)
 	if err != nil {
 		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Name))
 	}
 	h.Table = tgt.Name
-	if i.opts.Plots {
+	if i.opts.History {
 		h.History = inspect.HistoryPoints(ctx, view.Table)
 	}
-	if i.opts.List {
+	if i.opts.EstimateOrphans {
 		if err := addListing(ctx, view, orphanMemory, &h); err != nil {
 			return h, fmt.Errorf("%s: estimate orphans: %w", tgt.Name, err)
 		}
@@ -183,9 +228,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	return h, nil
 }
 
-// Health inspects the data files that match --where, using the size thresholds and the sort order of the
+// measureHealth inspects the data files that match --where, using the size thresholds and the sort order of the
 // table's policy.
-func Health(ctx context.Context, t runner.Target) (inspect.Health, error) {
+func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error) {
 	view, err := t.OnBranch(t.Policy.Branch)
 	if err != nil {
 		return inspect.Health{}, err
@@ -205,23 +250,28 @@ func Health(ctx context.Context, t runner.Target) (inspect.Health, error) {
 // predictSteps adds to h what a run would do, by planning each step from metadata alone.
 func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	tgt.ManifestsOnly = true
-	for _, st := range Scheduled(Compact(CompactRequest{})) {
-		if st.Reclaimable != nil { // The storage was measured, so no estimate is needed.
-			st.Reclaimable = func(runner.Target) int64 { return h.ExpirableBytes() }
+	for _, op := range scheduled(RunOptions{}) {
+		name := op.Traits().Name
+		switch name {
+		case result.StepExpire:
+			op = measuredExpiration{op, h.ExpirableBytes()}
+		case result.StepOrphans:
+			op = countedOrphans{op, h.Orphans}
 		}
-		rep, disabled := tgt.Disabled(st)
-		v := inspect.StepPrediction{Step: st.Name, Reason: rep.Reason, Disabled: disabled}
+
+		rep, disabled := tgt.Disabled(op)
+		v := inspect.StepPrediction{Step: name, Reason: rep.Reason, Disabled: disabled}
 		if !disabled {
-			rep, err := predictStep(ctx, tgt, st, *h)
+			rep, err := predictStep(ctx, tgt, op, *h)
 			v.Due = err == nil && rep.Status == outcome.Planned
 			v.Fails = err != nil
 			v.Reason = tablename.EscapeAndJoinLines(rep.Reason)
 			v.Notes = rep.Notes
-			v.Unknown = st.Name == result.StepOrphans && h.Orphans == nil && rep.Status == outcome.NothingToDo
+			v.Unknown = name == result.StepOrphans && h.Orphans == nil && rep.Status == outcome.NothingToDo
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
-			if st.Name == result.StepCompact { // The effect of the plan replaces the estimate.
+			if name == result.StepCompact { // The effect of the plan replaces the estimate.
 				plan := cmp.Or(rep.Plan, &result.Plan{})
 				c := &h.Compaction
 				c.FilesAfter = c.FilesBefore - int64(plan.Total.Files-plan.Total.Outputs)
@@ -234,21 +284,15 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	}
 }
 
-func predictStep(ctx context.Context, t runner.Target, st runner.Step, h inspect.Health) (result.Step, error) {
-	switch err := t.ValidateProperties(st.Name); {
+func predictStep(ctx context.Context, t runner.Target, op runner.Operation, h inspect.Health) (result.Step, error) {
+	name := op.Traits().Name
+	switch err := t.ValidateProperties(name); {
 	case err != nil:
 		return result.Step{}, err
-	case st.Name == result.StepCompact && canEstimateCompaction(t, h):
+	case name == result.StepCompact && canEstimateCompaction(t, h):
 		return estimateCompaction(h), nil
-	case st.Name == result.StepOrphans:
-		st.Run = func(context.Context, runner.Target) (result.Step, error) {
-			if err := ownership.MayDelete(t.Table.Properties()); err != nil {
-				return result.Step{}, err
-			}
-			return predictOrphansStep(h.Orphans)
-		}
 	}
-	return t.RunIfApplicable(ctx, st)
+	return t.RunIfApplicable(ctx, op)
 }
 
 // largeTableFiles is the number of data files from which planning takes seconds.
@@ -279,10 +323,27 @@ func estimateCompaction(h inspect.Health) result.Step {
 	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
 }
 
-// predictOrphansStep predicts the orphans step from an estimate, which may be nil.
-func predictOrphansStep(o *inspect.Orphans) (result.Step, error) {
+// measuredExpiration needs no estimate, because the storage was measured.
+type measuredExpiration struct {
+	runner.Operation
+	bytes int64
+}
+
+func (op measuredExpiration) ReclaimableBytes(runner.Target) int64 { return op.bytes }
+
+// countedOrphans predicts the orphans step from an estimate, which may be nil.
+type countedOrphans struct {
+	runner.Operation
+	estimate *inspect.Orphans
+}
+
+func (op countedOrphans) Run(_ context.Context, t runner.Target) (result.Step, error) {
+	if err := ownership.MayDelete(t.Table.Properties()); err != nil {
+		return result.Step{}, err
+	}
+
 	rep := result.Step{Status: outcome.NothingToDo}
-	switch {
+	switch o := op.estimate; {
 	case o == nil:
 		rep.Reason = "not checked; use --estimate-orphans to count orphan files"
 	case o.Limitation != "":
@@ -309,14 +370,14 @@ func addListing(ctx context.Context, tgt runner.Target, memory int64, h *inspect
 	// An expiration that would fail or keep its files frees nothing.
 	var expired result.FileSweep
 	if tgt.ValidateProperties(result.StepExpire) == nil {
-		o := expireOptions(tgt, expire.Options{})
+		o := expireOp{}.options(tgt)
 		o.SkipPurge = true
 		if rep, err := expire.Run(ctx, commitConfig(tgt), tgt.Table, o); err == nil && rep.Expire.Files.LeftCode == 0 {
 			expired = rep.Expire.Files
 		}
 	}
 
-	rep, err := removeOrphans(ctx, tgt, gc.OrphanOptions{Measure: true, Expiring: expired.Unreferenced})
+	rep, err := orphansOp{request: gc.OrphanOptions{Measure: true, Expiring: expired.Unreferenced}}.Run(ctx, tgt)
 	r := rep.Orphans
 	o := &inspect.Orphans{Age: tgt.Policy.Orphans.OlderThan.String(), Listed: r.Listed, ListedBytes: r.ListedBytes}
 	switch {

@@ -1,7 +1,4 @@
-// Package action applies a table's policy to each step. Every function that returns a [runner.Step] takes the
-// options that no policy can set, such as the IDs of the snapshots to expire, and fills in the others from the
-// policy and the budget. No other code starts a step, so the command and the Go API cannot differ.
-package action
+package maintenance
 
 import (
 	"cmp"
@@ -18,17 +15,31 @@ import (
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/runner"
-	"compactor/internal/step/expire"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
 	"compactor/pkg/claim"
 )
 
-// Scheduled returns the steps of a run. Compaction and the manifest rewrite come before
+// Step is the options of one step: [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions],
+// [OrphanOptions], [RepairOptions], [RestoreOptions] or [PublishOptions].
+type Step interface {
+	build() (runner.Operation, error)
+}
+
+// The file of each step leads from its options to its result. The step's runner.Operation holds the options that no policy
+// can set, and fills in the others from the table's policy and the budget. The compiler checks its optional methods here.
+var (
+	_                    = []runner.Recurring{compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
+	_                    = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
+	_ runner.ColdFinder  = compactOp{}
+	_ runner.SelfLoading = (*repairOp)(nil)
+)
+
+// scheduled returns the steps of a run. Compaction and the manifest rewrite come before
 // expiration, so that the files they replace can expire. Statistics also precede it, so that the
 // statistics of an expiring snapshot can be reused. Orphan removal comes last.
-func Scheduled(compaction runner.Step) []runner.Step {
-	return []runner.Step{compaction, Manifests(), Statistics(false), Expire(expire.Options{}), Orphans(gc.OrphanOptions{}, nil)}
+func scheduled(o RunOptions) []runner.Operation {
+	return []runner.Operation{compactOp{Verify: o.Verify}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 }
 
 // commitConfig returns the settings of a step's claims and commits.
@@ -103,4 +114,17 @@ func deleteOptions(t runner.Target) gc.DeleteOptions {
 		Memory:                 t.Memory,
 		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
 	}
+}
+
+// hasMoved reports whether a condition depends on the current time, and selected other files at an earlier time.
+func hasMoved(t runner.Target, where string, since time.Time) bool {
+	if where == "" {
+		return false
+	}
+	then, err := filter.Parse(where, t.Table.Schema(), since)
+	if err != nil {
+		return true
+	}
+	now, err := filter.Parse(where, t.Table.Schema(), time.Now())
+	return err != nil || !now.Equals(then)
 }

@@ -1,0 +1,21 @@
+package inspect
+
+import "time"
+
+// Report is the result of inspecting several tables.
+type Report struct {
+	Program  string         `json:"program"`
+	Version  string         `json:"version"`
+	At       time.Time      `json:"at"`
+	ExitCode int            `json:"exit_code"`
+	Tables   []Health       `json:"tables"`
+	Failed   []Failure      `json:"failed,omitempty"`
+	Skipped  []SkippedTable `json:"skipped,omitempty"`
+	Error    string         `json:"error,omitempty"` // failure to write the HTML report
+}
+
+// SkippedTable is a table that --all or a glob selected, but that lacks the branch.
+type SkippedTable struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
+}
