@@ -140,28 +140,3 @@ func TestLoad_KeepsDeletesOfDuplicates(t *testing.T) {
 		require.Equal(t, new("removed"), s.Unused[0].ReferencedDataFile())
 	}
 }
-
-func TestScreen_AgreesWithLoaderAndSurvey(t *testing.T) {
-	describe := func(s *Snapshot) (files []string) {
-		for _, e := range s.Data {
-			files = append(files, fmt.Sprint(s.ID, s.SequenceNumber, s.Live, e.Path(), e.Scope(), e.Sequence, e.fileSequence, e.File.FileSizeBytes()))
-		}
-		return files
-	}
-	screen := func(tbl *table.Table, limit int) (*Snapshot, error) {
-		return Screen(t.Context(), tbl, LoadOptions{SmallBytes: smallBytes, MaxEntries: limit}, func(*Entry) (bool, error) { return true, nil })
-	}
-	dir := t.TempDir()
-	m := newModel(1, dir)
-	_, err := screen(m.write(t, dir), 100)
-	require.ErrorIs(t, err, ErrNotScreened, "the table has deletes")
-
-	tbl := model{data: m.data}.write(t, t.TempDir())
-	_, err = screen(tbl, len(m.data)-1)
-	require.ErrorIs(t, err, ErrNotScreened)
-	s, err := screen(tbl, len(m.data))
-	require.NoError(t, err)
-	require.Len(t, s.Data, len(m.data))
-	require.Equal(t, describe(loadParts(t, tbl, 0)[0]), describe(s))
-	require.ElementsMatch(t, describe(loadParts(t, tbl, 100)[0]), describe(s))
-}

@@ -80,9 +80,6 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		if p, err := build(ctx, tbl, r, snapshot.NewLoader(), b.options.FilesPerBatch()); !errors.Is(err, snapshot.ErrTooLarge) {
 			return p, err
 		}
-		if p, err := planIdle(ctx, tbl, r); !errors.Is(err, snapshot.ErrNotScreened) {
-			return p, err
-		}
 		b.options.Now = r.Options.Now // All batches use the same reference time.
 		r.Given = b.options
 
