@@ -25,6 +25,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/oracle"
@@ -142,7 +143,7 @@ func (r *recovery) commit(remove []checktest.File, add ...checktest.File) {
 	for _, f := range add {
 		changes.Add = append(changes.Add, manifest.AddedFile{File: f.DataFile})
 	}
-	staged, err := manifest.Replace(r.t.Context(), tbl, changes, nil)
+	staged, err := new(manifest.Replacement).Stage(r.t.Context(), tbl, tableio.New(), changes, nil)
 	require.NoError(r.t, err)
 	_, _, err = r.catalog.CommitTable(r.t.Context(), staged.Identifier, staged.Requirements, staged.Updates)
 	require.NoError(r.t, err)

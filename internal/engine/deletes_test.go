@@ -201,7 +201,7 @@ func TestCheck_DetectsConcurrentDelete(t *testing.T) {
 	require.NoError(t, err)
 	_, err = r.Check(t.Context(), e.Load(), newest, results)
 	require.ErrorContains(t, err, "is not live in snapshot")
-	_, err = manifest.Replace(t.Context(), e.Load(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), nil)
+	_, err = new(manifest.Replacement).Stage(t.Context(), e.Load(), tableio.New(), Changes(results, CheckResult{SnapshotID: planned.SnapshotID}), nil)
 	require.ErrorContains(t, err, "it is not the table's current snapshot")
 }
 

@@ -70,7 +70,7 @@ func TestDuplicateDataFile_AddedDuringRewrite(t *testing.T) {
 	_, err = u.rewriter.Check(t.Context(), tbl, head, u.results)
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 
-	_, err = manifest.Replace(t.Context(), tbl, Changes(u.results, CheckResult{SnapshotID: head.SnapshotID}), nil)
+	_, err = new(manifest.Replacement).Stage(t.Context(), tbl, tableio.New(), Changes(u.results, CheckResult{SnapshotID: head.SnapshotID}), nil)
 	require.ErrorContains(t, err, "files to remove (6) do not match the live entries (7)")
 
 	_, err = u.rewriter.Rebase(t.Context(), tbl, tableio.New(), head, u.check, u.results)

@@ -18,6 +18,7 @@ import (
 	_ "github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/scalar"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -107,7 +108,7 @@ func (fx *fixture) commitChanges(changes FileChanges) {
 	fx.t.Helper()
 	tbl := fx.load()
 	changes.SnapshotID = tbl.CurrentSnapshot().SnapshotID
-	staged, err := Replace(fx.t.Context(), tbl, changes, nil)
+	staged, err := new(Replacement).Stage(fx.t.Context(), tbl, tableio.New(), changes, nil)
 	require.NoError(fx.t, err)
 	_, _, err = fx.cat.CommitTable(fx.t.Context(), fx.name, staged.Requirements, staged.Updates)
 	require.NoError(fx.t, err)
@@ -234,7 +235,7 @@ func TestReplace_KeepsPartitionOfDroppedColumn(t *testing.T) {
 	manifests, _ = fx.manifests()
 	assert.Equal(t, map[int]any{1000: "", 1001: ""}, fx.entries(manifests[1])[0].DataFile().Partition())
 
-	_, err = Replace(t.Context(), fx.load(), FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID, Remove: []iceberg.DataFile{removed}}, nil)
+	_, err = new(Replacement).Stage(t.Context(), fx.load(), tableio.New(), FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID, Remove: []iceberg.DataFile{removed}}, nil)
 	require.ErrorContains(t, err, "files to remove (1) do not match the live entries (0)")
 }
 
@@ -245,7 +246,7 @@ func TestReplace_RequiresColumnStatistics(t *testing.T) {
 	file := entries[0].DataFile()
 	changes := FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID, Add: []AddedFile{{File: WithoutStatistics(file, file.Partition())}}}
 
-	_, err := Replace(t.Context(), fx.load(), changes, nil)
+	_, err := new(Replacement).Stage(t.Context(), fx.load(), tableio.New(), changes, nil)
 	require.ErrorContains(t, err, "without its column statistics")
 }
 

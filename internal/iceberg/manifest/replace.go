@@ -30,13 +30,6 @@ type AddedFile struct {
 	Sequence *int64
 }
 
-// Replace writes the manifests and the manifest list of a snapshot that applies changes and has
-// properties in its summary. It returns the commit request without sending it. If Replace fails or
-// the request is never sent, the written files are orphans.
-func Replace(ctx context.Context, tbl *table.Table, changes FileChanges, properties iceberg.Properties) (table.TableCommit, error) {
-	return new(Replacement).Stage(ctx, tbl, tableio.New(), changes, properties)
-}
-
 // Replacement stages successive commit attempts and reuses the manifests that earlier attempts
 // wrote. The zero value is ready to use. It is not safe for concurrent use.
 type Replacement struct {

@@ -110,7 +110,7 @@ func rewriteWithoutDeletes(f *steptest.Fixture) {
 		changes.Remove = append(changes.Remove, old.File)
 		changes.Add = append(changes.Add, manifest.AddedFile{File: tabletest.WriteFile(f.T, tbl, tabletest.SequentialRows(10, 10)), Sequence: &old.Sequence})
 	}
-	commit, err := manifest.Replace(f.T.Context(), tbl, changes, nil)
+	commit, err := new(manifest.Replacement).Stage(f.T.Context(), tbl, tableio.New(), changes, nil)
 	require.NoError(f.T, err)
 	_, _, err = f.Catalog.Catalog.CommitTable(f.T.Context(), f.Ident, commit.Requirements, commit.Updates)
 	require.NoError(f.T, err)

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/step/compact"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
@@ -67,7 +68,7 @@ func TestRepair_PutsInputsBack(t *testing.T) {
 func TestRepair_PutsInputsBackForAllOutputs(t *testing.T) {
 	replace := func(f *steptest.Fixture, remove []iceberg.DataFile, add ...manifest.AddedFile) {
 		changes := manifest.FileChanges{SnapshotID: *history.Head(f.Load()), Remove: remove, Add: add}
-		staged, err := manifest.Replace(f.T.Context(), f.Load(), changes, nil)
+		staged, err := new(manifest.Replacement).Stage(f.T.Context(), f.Load(), tableio.New(), changes, nil)
 		require.NoError(f.T, err)
 		f.CommitUpdates(staged.Updates...)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/steptest"
 )
 
@@ -63,7 +64,7 @@ func TestColdFront_LostDelete(t *testing.T) {
 		commit := func(operation table.Operation, remove []iceberg.DataFile, add ...manifest.AddedFile) {
 			tbl := h.load("t")
 			changes := manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Operation: operation, Remove: remove, Add: add}
-			staged, err := manifest.Replace(t.Context(), tbl, changes, nil)
+			staged, err := new(manifest.Replacement).Stage(t.Context(), tbl, tableio.New(), changes, nil)
 			require.NoError(t, err)
 			_, _, err = h.catalog().CommitTable(t.Context(), tbl.Identifier(), staged.Requirements, staged.Updates)
 			require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 )
 
 // upsert commits rows and deletes older rows that have the same id in the same partition.
@@ -47,7 +48,7 @@ func (h *harness) upsert(name, rows string) {
 	for _, df := range files {
 		added.Add = append(added.Add, manifest.AddedFile{File: df})
 	}
-	commit, err := manifest.Replace(ctx, tbl, added, nil)
+	commit, err := new(manifest.Replacement).Stage(ctx, tbl, tableio.New(), added, nil)
 	require.NoError(h.t, err)
 	_, _, err = h.catalog().CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates)
 	require.NoError(h.t, err)

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -44,7 +45,7 @@ func checkpoint(h *harness, name string, rows ...string) error {
 	}
 	for cat := h.catalog(); ; tbl = h.load(name) {
 		added.SnapshotID = tbl.CurrentSnapshot().SnapshotID
-		commit, err := manifest.Replace(ctx, tbl, added, iceberg.Properties{"flink.job-id": "upserts"})
+		commit, err := new(manifest.Replacement).Stage(ctx, tbl, tableio.New(), added, iceberg.Properties{"flink.job-id": "upserts"})
 		require.NoError(h.t, err)
 		if _, _, err = cat.CommitTable(ctx, tbl.Identifier(), commit.Requirements, commit.Updates); catalog.Classify(err) != catalog.Conflict {
 			return err

@@ -23,6 +23,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 )
 
 // Table is a table in a SQLite catalog with a local directory as its warehouse.
@@ -93,7 +94,7 @@ func (e *Table) Commit(apply func(tx *table.Transaction)) *table.Table {
 // CommitChanges commits the file changes on top of tbl's current snapshot and reloads the table.
 func (e *Table) CommitChanges(tbl *table.Table, changes manifest.FileChanges) *table.Table {
 	e.T.Helper()
-	staged, err := manifest.Replace(e.T.Context(), tbl, changes, iceberg.Properties{"compactor.run-id": "test"})
+	staged, err := new(manifest.Replacement).Stage(e.T.Context(), tbl, tableio.New(), changes, iceberg.Properties{"compactor.run-id": "test"})
 	require.NoError(e.T, err)
 	_, _, err = e.Catalog.CommitTable(e.T.Context(), e.Name, staged.Requirements, staged.Updates)
 	require.NoError(e.T, err)

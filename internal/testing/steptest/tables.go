@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/tableio"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -137,7 +138,7 @@ func (f *Fixture) CommitUnchecked(remove []iceberg.DataFile, add ...iceberg.Data
 	for _, df := range add {
 		changes.Add = append(changes.Add, manifest.AddedFile{File: df})
 	}
-	staged, err := manifest.Replace(f.T.Context(), tbl, changes, nil)
+	staged, err := new(manifest.Replacement).Stage(f.T.Context(), tbl, tableio.New(), changes, nil)
 	require.NoError(f.T, err)
 	f.CommitUpdates(staged.Updates...)
 }
