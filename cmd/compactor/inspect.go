@@ -23,7 +23,7 @@ func inspectCommand(env cmdline.Env) *cli.Command {
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "html", Usage: "also write a self-contained HTML report to `FILE`"},
 			&cli.BoolFlag{Name: "estimate-orphans", Usage: "list each table's location to count orphans and all other files"},
-		}, compactPolicyFlags(), cmdline.SelectionFlags(), cmdline.GlobalFlags()),
+		}, cmdline.BuildFlags(inspectKeyFlags(), ""), cmdline.SelectionFlags(), cmdline.GlobalFlags()),
 		Action: cmdline.DocumentAction(env, inspectTables),
 	}
 }
@@ -33,9 +33,6 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := compactOptions(c); err != nil {
-		return nil, err
-	}
 	htmlPath, wantsHTML := cmdline.String(c, "html")
 	if wantsHTML {
 		if htmlPath, err = resolveHTMLPath(htmlPath); err != nil {
@@ -43,7 +40,7 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		}
 	}
 
-	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true, KeyFlags: compactKeyFlags()})
+	s, err := session.OpenWithCatalog(c, env, session.Options{HasBudget: true, KeyFlags: inspectKeyFlags()})
 	if err != nil {
 		return nil, err
 	}

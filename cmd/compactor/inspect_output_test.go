@@ -103,15 +103,9 @@ func TestInspect_InvalidFlags(t *testing.T) {
 		require.Empty(t, r.stdout)
 	}
 
-	for flag, value := range map[string]string{"--sort-order": "nope", "--cluster-by": "nope", "--where": "nope = 1"} {
-		r := f.compactor("inspect", "--config", config, flag, value, "watched.events")
-		require.Equal(t, 2, r.code, flag)
-		require.Regexp(t, `^watched.events: `+flag+` ".*the table has no column nope\n$`, r.stdout)
-	}
-
-	thresholdOnly := f.compactor("inspect", "--config", config, "--active-partition-threshold", "3", "watched.events")
-	require.Equal(t, 2, thresholdOnly.code)
-	require.Contains(t, thresholdOnly.stdout, "which is not set")
+	r := f.compactor("inspect", "--config", config, "--where", "nope = 1", "watched.events")
+	require.Equal(t, 2, r.code)
+	require.Regexp(t, `^watched.events: --where ".*the table has no column nope\n$`, r.stdout)
 
 	info, err := os.Stat(filepath.Join(dir, "pipe"))
 	require.NoError(t, err)

@@ -75,6 +75,13 @@ func runKeyFlags() []cmdline.KeyFlag {
 	}
 }
 
+func inspectKeyFlags() []cmdline.KeyFlag {
+	return []cmdline.KeyFlag{
+		branchFlag(),
+		{Flag: "where", Key: "defaults.compact.where", Usage: "count only files that may contain rows matching `FILTER`"},
+	}
+}
+
 func manifestsKeyFlags() []cmdline.KeyFlag {
 	return []cmdline.KeyFlag{
 		branchFlag(),

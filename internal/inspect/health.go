@@ -162,8 +162,8 @@ type Sort struct {
 	SampledFiles int64 `json:"overlap_sampled_files,omitempty"`
 }
 
-// CompactionEstimate predicts the effect of compaction. It assumes that a full scan makes one request per
-// data file, delete file and manifest.
+// CompactionEstimate predicts the effect of compaction. The requests only count data files, delete files and manifests.
+// They remain because the JSON report is stable.
 type CompactionEstimate struct {
 	FilesBefore    int64 `json:"files_before"`
 	FilesAfter     int64 `json:"files_after"`

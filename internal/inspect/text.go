@@ -56,8 +56,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		p.addLine("scan cost", "about %.1f times that of a freshly written table", h.ScanCost)
 	}
 	c := h.Compaction
-	p.addLine("if compacted", "files: %s -> ~%s; requests per full scan: %s -> ~%s; %s rewritten",
-		humanize.Comma(c.FilesBefore), humanize.Comma(c.FilesAfter), humanize.Comma(c.RequestsBefore), humanize.Comma(c.RequestsAfter), textfmt.Bytes(c.Bytes))
+	p.addLine("if compacted", "files: %s -> ~%s; %s rewritten", humanize.Comma(c.FilesBefore), humanize.Comma(c.FilesAfter), textfmt.Bytes(c.Bytes))
 	if h.Orphans != nil {
 		p.addLine("orphan files", "%s", h.Orphans.describe())
 	}
@@ -86,39 +85,6 @@ func (h Health) writeStorage(p *textLayout) {
 	}
 	if s.Omitted != "" {
 		p.addLine("  not counted", "%s", s.Omitted)
-	}
-
-	if s.Listed != nil {
-		p.addLine("listed", "%s under the location", textfmt.Bytes(s.Listed.Total))
-	}
-	for _, part := range s.Parts() {
-		if size := textfmt.Bytes(part.Bytes); part.Bytes > 0 {
-			p.addBar("  "+part.Label, part.Bytes, s.Listed.Total, fmt.Sprintf("%s, %.0f %%", size, 100*float64(part.Bytes)/float64(s.Listed.Total)), size)
-		}
-	}
-}
-
-// Part is a kind of file in Storage.Listed.
-type Part struct {
-	Label string
-	Field string // in JSON
-	Bytes int64
-}
-
-// Parts returns the parts of Listed, or nil without a listing.
-func (s Storage) Parts() []Part {
-	u := s.Listed
-	if u == nil {
-		return nil
-	}
-	return []Part{
-		{"live data", "live_data_bytes", u.LiveData},
-		{"history", "history_bytes", u.History},
-		{"metadata", "metadata_bytes", u.Metadata},
-		{"trash", "trash_bytes", u.Trash},
-		{"orphans", "orphan_bytes", u.Orphans},
-		{"dropped tables", "dropped_table_bytes", u.DroppedTables},
-		{"other", "other_bytes", u.Other},
 	}
 }
 

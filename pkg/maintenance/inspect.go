@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
@@ -15,7 +14,6 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
-	"compactor/internal/config"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/support"
@@ -202,11 +200,6 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return inspect.Health{}, err
 	}
 
-	// An invalid property is a finding, but an invalid flag is an error.
-	violations, _ := errors.AsType[config.Violations](tgt.ValidateProperties(result.StepCompact))
-	if index := slices.IndexFunc(violations, func(v config.Violation) bool { return v.Origin.Kind == config.FromFlag }); index >= 0 {
-		return inspect.Health{}, outcome.Usagef("%v", violations[index])
-	}
 	if _, err := checkColumnFlags(tgt, result.StepCompact); err != nil {
 		return inspect.Health{}, err
 	}
