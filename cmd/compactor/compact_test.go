@@ -121,7 +121,8 @@ func TestCompact_WritersCommitBetweenRounds(t *testing.T) {
 			running = false
 		default:
 		}
-		r := f.compact("--max-hold", "1ms", "--target-file-size", "4KiB", "--min-input-files", "2", "--max-rounds", "5")
+		f.env["COMPACTOR_CLAIM_MAX_ROUNDS"] = "5"
+		r := f.compact("--max-hold", "1ms", "--target-file-size", "4KiB", "--min-input-files", "2")
 		require.Equal(t, 0, r.code, r.stderr)
 		for _, round := range r.step(t).Rounds {
 			if round.Snapshot != nil {

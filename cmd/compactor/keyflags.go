@@ -40,7 +40,6 @@ func inputKeyFlags() []cmdline.KeyFlag {
 		{Flag: "rewrite-deletes", Key: "defaults.compact.rewrite_deletes", Usage: "convert equality deletes to position deletes; with the flag, without waiting for more"},
 		{Flag: "max-overlap", Key: "defaults.compact.max_overlap", Usage: "in a sorted or clustered table, rewrite files where more than `N` key ranges overlap"},
 		{Flag: "min-partition-idle", Key: "defaults.compact.min_partition_idle", Usage: "skip partitions that were written to in the last `DURATION`"},
-		{Flag: "active-partition-threshold", Key: "defaults.compact.active_partition_threshold", Usage: "compact an active partition anyway once it has `N` small files"},
 		{Flag: "max-files-to-rewrite", Key: "defaults.compact.max_files_to_rewrite", Usage: "rewrite at most `N` data files"},
 	}
 }
@@ -58,7 +57,6 @@ func layoutKeyFlags() []cmdline.KeyFlag {
 
 func executionKeyFlags() []cmdline.KeyFlag {
 	return []cmdline.KeyFlag{
-		{Flag: "rewrite-job-order", Key: "defaults.compact.rewrite_job_order", Usage: "`ORDER` of file groups: small-files, bytes-asc, bytes-desc, files-asc or files-desc"},
 		{Flag: "max-file-group-size", Key: "defaults.compact.max_file_group_size", Usage: "read at most `SIZE` per file group; unless --max-hold is 0, groups may be smaller"},
 		{Flag: "server-side-copy", Key: "defaults.compact.server_side_copy", Usage: "`WHEN` to copy unchanged row groups within the object store: auto, always or never"},
 		{Flag: "claim-scope", Key: "defaults.compact.claim_scope", Usage: "`SCOPE` of the claim: work covers the rewrite and the commit; commit covers only the commit"},
