@@ -27,7 +27,7 @@ func TestRun_FlagsEnableStepsUnlessTableOptsOut(t *testing.T) {
 		"invalid property": {flags: both, property: "never", code: 2, want: "compactor.expire.enabled"},
 		"negated flags":    {flags: "--expire=false --orphans=false", property: "true", want: `orphans +disabled`},
 		"entry": {flags: both, policy: "tables: [{match: 'watched.*', expire: {enabled: false}, orphans: {enabled: false}}]",
-			want: `orphans +disabled by the policy \(file .*\)\n`},
+			want: `orphans +disabled by file .*\n`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

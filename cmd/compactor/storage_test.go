@@ -129,7 +129,7 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	estimate := l.totals("run").ReclaimableBytes
 	require.Positive(t, estimate)
 	require.LessOrEqual(t, estimate, old.Reclaimable)
-	require.Regexp(t, `expire +disabled by the policy; it should free at least \d.*; enable it with run --expire`, l.requireExit(0, "run watched.events"))
+	require.Regexp(t, `expire +not enabled; it should free at least \d.*; enable it with run --expire`, l.requireExit(0, "run watched.events"))
 
 	require.Equal(t, old.Reclaimable, l.totals("expire -n --use-trash=false").BytesFreed)
 	require.Equal(t, old.Reclaimable, l.totals("expire").BytesTrashed)

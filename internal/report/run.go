@@ -17,7 +17,7 @@ func notStartedReason(code result.Code) string {
 	case result.TableReadOnly:
 		return "ColdFront has adopted the table read-only"
 	case result.StepDisabled:
-		return "disabled by the policy"
+		return "not enabled"
 	case result.TableDropped:
 		return "the table was dropped or replaced during the run"
 	default:
@@ -25,17 +25,21 @@ func notStartedReason(code result.Code) string {
 	}
 }
 
-// disabledReason names the setting with which a table opts out of a step, or else the flag that enables the step.
+// disabledReason names the setting with which a table opts out of a step, or else how to enable the step.
 func disabledReason(s result.Step) string {
 	reason := notStartedReason(s.Code)
 	if s.Detail != "" {
-		reason += " (" + s.Detail + ")"
+		reason = "disabled by " + s.Detail
 	}
 	if s.ReclaimableBytes > 0 {
 		reason += "; it should free at least " + textfmt.Bytes(s.ReclaimableBytes)
 	}
-	if s.Detail == "" && (s.Step == result.StepExpire || s.Step == result.StepOrphans) {
+	switch {
+	case s.Detail != "":
+	case s.Step == result.StepExpire || s.Step == result.StepOrphans:
 		reason += "; enable it with run --" + s.Step
+	default:
+		reason += "; set defaults." + s.Step + ".enabled"
 	}
 	return reason
 }
