@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -108,4 +109,13 @@ func TestDemo_IgnoresEnvironment(t *testing.T) {
 	_, err = os.Stat(productionDB)
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.Contains(t, out.String(), "--config '"+filepath.Join(dir, "demo&co", "compactor.yaml")+"'", "printed commands are quoted for the shell")
+}
+
+func TestFailure_NamesTheTableOnce(t *testing.T) {
+	t.Parallel()
+	f := newScheduledTable(t)
+	for _, command := range []string{"run", "inspect", "check", "tasks", "history"} {
+		r := f.cli.compactor(command, "ns.missing")
+		require.Equal(t, 1, strings.Count(r.stdout+r.stderr, "ns.missing"), r.stdout+r.stderr)
+	}
 }

@@ -48,7 +48,7 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 		if first.Err == nil && len(group) == 1 {
 			text = first.Report.Text(opts.Verbose)
 		} else {
-			message := tablename.EscapeAndJoinLines(redact.String(first.obstacle().Error()))
+			message := tablename.EscapeAndJoinLines(redact.String(TableError(first.Report.Table, first.obstacle())))
 			text = fmt.Sprintf("%s: could not check: %s\n", first.Report.Table, message)
 		}
 		if len(group) > 1 {

@@ -90,3 +90,8 @@ func WithPlanCaveat(reason string, earlier []result.Step) string {
 	}
 	return reason
 }
+
+// TableError returns the message of an error for a place that already names the table.
+func TableError(table string, err error) string {
+	return strings.Replace(strings.TrimPrefix(err.Error(), table+": "), "load table "+table+": ", "load table: ", 1)
+}

@@ -30,7 +30,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
 	fail := func(err error) {
-		out.Error = strings.TrimPrefix(err.Error(), out.Table+": ")
+		out.Error = report.TableError(out.Table, err)
 		errs = append(errs, err)
 	}
 

@@ -3,7 +3,6 @@ package runner
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -70,7 +69,7 @@ func (r *Runner) loadWithin(ctx context.Context, ident table.Identifier, locatio
 		t.Table, err = Hooked(r, Loader(r.Catalog.LoadTable))(ctx, ident)
 	}
 	if err != nil {
-		return t, fmt.Errorf("%s: %w", t.Name, err)
+		return t, err
 	}
 	r.Index.Add(t.Table)
 	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())

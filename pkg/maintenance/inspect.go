@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
@@ -22,6 +21,7 @@ import (
 	"compactor/internal/ownership"
 	"compactor/internal/parallel"
 	"compactor/internal/redact"
+	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/expire"
@@ -122,7 +122,7 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 			continue
 		}
 		if err != nil {
-			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: strings.TrimPrefix(redact.String(err.Error()), name+": ")})
+			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(report.TableError(name, err))})
 			errs = append(errs, err)
 			continue
 		}

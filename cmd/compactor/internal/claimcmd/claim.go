@@ -108,7 +108,7 @@ func resolveClaimedTable(ctx context.Context, s *session.Session, typed table.Id
 
 	tbl, err := s.Runner.Catalog.LoadTable(ctx, typed)
 	if err != nil {
-		return claimedTable{}, fmt.Errorf("%s: %w (use --%s to skip the catalog lookup)", tablename.String(typed), err, noCatalogFlag)
+		return claimedTable{}, fmt.Errorf("%w (use --%s to skip the catalog lookup)", err, noCatalogFlag)
 	}
 	ident := s.Runner.CanonicalName(ctx, typed)
 	return claimedTable{name: tablename.String(ident), key: s.Runner.ClaimKey(ident, catalog.IdentityOf(tbl).UUID()), namesFrom: namesFromCatalog}, nil
