@@ -51,7 +51,8 @@ const maxManifestBytes = 16 << 20
 // References reports whether the most recently staged snapshot includes the manifest at path.
 func (r *Replacement) References(path string) bool { return r.staged[path] }
 
-// Stage is like Replace, but writes through files and reuses the manifests of earlier calls where possible.
+// Stage writes the manifests and the manifest list of a snapshot that applies changes and has properties in its summary.
+// It returns the commit request without sending it. If Stage fails or the request is never sent, the files are orphans.
 func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, files *tableio.Files, changes FileChanges, properties iceberg.Properties) (table.TableCommit, error) {
 	c, err := Begin(ctx, tbl, files)
 	if err != nil {
