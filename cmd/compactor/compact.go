@@ -122,14 +122,14 @@ func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 	}, nil
 }
 
-func parseCompact(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseCompact(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	o, err := compactOptions(c)
 	keys := append(compactKeyFlags(), sparkFlags()...)
 	if c.String(sparkRemoteFlag) == configuredRemote {
 		keys = cmdline.WithoutFlag(keys, sparkRemoteFlag)
 	}
 
-	j := stepJob(c, tables, o, keys)
+	j := stepCommand(c, tables, o, keys)
 	j.NoMetrics = o.Shard != nil && o.Shard.Index > 0 // Only the shard that commits exports metrics.
 	j.Validate = func(cfg *config.Config) error {
 		if o.Spark && cfg.Spark.Remote == "" {

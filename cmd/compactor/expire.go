@@ -28,11 +28,11 @@ func expireCommand(env cmdline.Env) *cli.Command {
 	}, parseExpire)
 }
 
-func parseExpire(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseExpire(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	ids := c.Int64Slice("snapshot-id")
 	for _, other := range []string{olderThanFlag, "retain-last"} {
 		if len(ids) > 0 && cmdline.FlagContext(c, other) != nil {
-			return session.Job{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
+			return session.Command{}, outcome.Usagef("--snapshot-id cannot be combined with --%s", other)
 		}
 	}
 	locations, locationsErr := locationsFlag(c)
@@ -46,7 +46,7 @@ func parseExpire(c *cli.Context, tables maintenance.Tables) (session.Job, error)
 	if len(ids) > 0 {
 		o.SnapshotIDs = ids
 	}
-	return stepJob(c, tables, o, keys), cmp.Or(locationsErr, cutoffErr)
+	return stepCommand(c, tables, o, keys), cmp.Or(locationsErr, cutoffErr)
 }
 
 func locationsFlag(c *cli.Context) ([]string, error) {

@@ -13,7 +13,7 @@ func manifestsCommand(env cmdline.Env) *cli.Command {
 		Name:    "manifests",
 		Aliases: []string{"rewrite-manifests"},
 		Flags:   append(cmdline.BuildFlags(manifestsKeyFlags(), "Manifests:"), cmdline.DryRunFlag()),
-	}, func(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
-		return stepJob(c, tables, maintenance.ManifestsOptions{}, manifestsKeyFlags()), nil
+	}, func(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
+		return stepCommand(c, tables, maintenance.ManifestsOptions{}, manifestsKeyFlags()), nil
 	})
 }

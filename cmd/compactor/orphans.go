@@ -37,10 +37,10 @@ func orphansCommand(env cmdline.Env) *cli.Command {
 	}, parseOrphans)
 }
 
-func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	locations, err := locationsFlag(c)
 	if err != nil {
-		return session.Job{}, err
+		return session.Command{}, err
 	}
 	o := maintenance.OrphanOptions{
 		RiskInFlight: cmdline.Bool(c, riskFlag), IncludeOtherFiles: cmdline.Bool(c, "include-other-files"), Locations: locations,
@@ -48,7 +48,7 @@ func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error
 	}
 	for _, id := range o.DroppedTables {
 		if _, err := uuid.Parse(id); err != nil {
-			return session.Job{}, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
+			return session.Command{}, outcome.Usagef("--dropped-table %q: the table's UUID is needed, not its name", id)
 		}
 	}
 
@@ -58,7 +58,7 @@ func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error
 
 	now := time.Now()
 	if o.Cutoff, err = cutoffFlag(c, now); err != nil {
-		return session.Job{}, err
+		return session.Command{}, err
 	}
 	age := config.Duration(now.Sub(o.Cutoff).Truncate(time.Second))
 	hasAge := true
@@ -66,11 +66,11 @@ func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error
 		age, hasAge, err = cmdline.Parse(c, olderThanFlag, config.ParseDuration)
 	}
 	if err != nil {
-		return session.Job{}, err
+		return session.Command{}, err
 	}
 	if hasAge && time.Duration(age) < maintenance.MinOrphanAge && !o.RiskInFlight {
 		raw, _ := cmdline.String(c, olderThanFlag)
-		return session.Job{}, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
+		return session.Command{}, outcome.Usagef("--older-than %s: a file younger than %gh may belong to a write that is not yet committed; "+
 			"use --%s to override", raw, maintenance.MinOrphanAge.Hours(), riskFlag)
 	}
 
@@ -78,7 +78,7 @@ func parseOrphans(c *cli.Context, tables maintenance.Tables) (session.Job, error
 		o.OlderThan = cmp.Or(time.Duration(age), maintenance.Zero)
 	}
 
-	j := stepJob(c, tables, o, orphanKeyFlags())
+	j := stepCommand(c, tables, o, orphanKeyFlags())
 	j.Validate = func(cfg *config.Config) error {
 		// Without a minimum age, only the claim protects the files of a write in progress.
 		if o.RiskInFlight && cfg.ClaimUnconfigured() && !cmdline.Bool(c, "dry-run") {

@@ -38,11 +38,11 @@ func repairCommand(env cmdline.Env) *cli.Command {
 				Usage: "stop if more than this `RATIO` of the data files are missing",
 			},
 		}, cmdline.BuildFlags(repairKeyFlags(), ""), cmdline.BuildFlags(cmdline.ExternalKeyFlags(), ""), cmdline.GlobalFlags()),
-		Action: jobAction(env, cmdline.SelectOneTable, parseRepair),
+		Action: commandAction(env, cmdline.SelectOneTable, parseRepair),
 	}
 }
 
-func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	ratio, _, ratioErr := cmdline.Parse(c, "max-missing-ratio", parseMissingRatio)
 	o := maintenance.RepairOptions{
 		Branch:                 c.String("branch"),
@@ -62,7 +62,7 @@ func parseRepair(c *cli.Context, tables maintenance.Tables) (session.Job, error)
 	if rollsBack {
 		o.RollbackTo = &snapshotID
 	}
-	return stepJob(c, tables, o, repairKeyFlags()), cmp.Or(ratioErr, rollbackErr, checkRepairFlags(c))
+	return stepCommand(c, tables, o, repairKeyFlags()), cmp.Or(ratioErr, rollbackErr, checkRepairFlags(c))
 }
 
 // checkRepairFlags rejects the flags that a rollback, a repointing or discarding commits would ignore.

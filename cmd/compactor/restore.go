@@ -20,20 +20,20 @@ func restoreCommand(env cmdline.Env) *cli.Command {
 			&cli.StringSliceFlag{Name: "location", KeepSpace: true, Usage: "also restore files under `URI`, outside the table's location; may be repeated"},
 			cmdline.DryRunFlag(),
 		}, cmdline.GlobalFlags()),
-		Action: jobAction(env, cmdline.SelectOneTable, parseRestore),
+		Action: commandAction(env, cmdline.SelectOneTable, parseRestore),
 	}
 }
 
-func parseRestore(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseRestore(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	run, hasRun := cmdline.String(c, "run")
 	o := maintenance.RestoreOptions{Run: run, AllRuns: cmdline.Bool(c, "all-runs")}
 	switch {
 	case hasRun && run == "":
-		return session.Job{}, cmdline.EmptyFlagError("run")
+		return session.Command{}, cmdline.EmptyFlagError("run")
 	case hasRun && o.AllRuns:
-		return session.Job{}, outcome.Usagef("--run cannot be combined with --all-runs")
+		return session.Command{}, outcome.Usagef("--run cannot be combined with --all-runs")
 	}
 	var err error
 	o.Locations, err = locationsFlag(c)
-	return stepJob(c, tables, o, nil), err
+	return stepCommand(c, tables, o, nil), err
 }

@@ -20,9 +20,9 @@ func runCommand(env cmdline.Env) *cli.Command {
 	}, parseRun)
 }
 
-func parseRun(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
+func parseRun(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	o := maintenance.RunOptions{Verify: cmdline.Bool(c, "verify")}
-	return session.Job{
+	return session.Command{
 		Options: session.Options{KeyFlags: runKeyFlags()},
 		Run:     func(s *session.Session) (maintenance.Report, error) { return s.Maintainer().Run(c.Context, tables, o) },
 	}, nil
@@ -60,12 +60,12 @@ func onRunUsageError(c *cli.Context, err error, isSubcommand bool) error {
 		name, english.WordSeries(commands, "or"), english.WordSeries(slices.Compact(keys), "or"))
 }
 
-// jobParser reads the flags of a command that changes tables.
-type jobParser func(*cli.Context, maintenance.Tables) (session.Job, error)
+// commandParser reads the flags of a command that changes tables.
+type commandParser func(*cli.Context, maintenance.Tables) (session.Command, error)
 
-// stepJob returns the job that applies one step. keys are the command's flags that override the policy.
-func stepJob(c *cli.Context, tables maintenance.Tables, step maintenance.Step, keys []cmdline.KeyFlag) session.Job {
-	return session.Job{
+// stepCommand returns the command that applies one step. keys are the command's flags that override the policy.
+func stepCommand(c *cli.Context, tables maintenance.Tables, step maintenance.Step, keys []cmdline.KeyFlag) session.Command {
+	return session.Command{
 		Options: session.Options{KeyFlags: keys},
 		Run: func(s *session.Session) (maintenance.Report, error) {
 			return s.Maintainer().Apply(c.Context, tables, step)
@@ -74,18 +74,18 @@ func stepJob(c *cli.Context, tables maintenance.Tables, step maintenance.Step, k
 }
 
 // tableCommand adds the flags and the action of a command that changes any number of tables.
-func tableCommand(env cmdline.Env, cmd *cli.Command, parse jobParser) *cli.Command {
+func tableCommand(env cmdline.Env, cmd *cli.Command, parse commandParser) *cli.Command {
 	cmd.ArgsUsage = cmdline.TableArgsUsage
 	cmd.Flags = slices.Concat(cmd.Flags, cmdline.SelectionFlags(), []cli.Flag{
 		&cli.IntFlag{Name: "parallel", Usage: "process `N` tables concurrently; they share the --memory limit", DefaultText: "1", Category: cmdline.TablesCategory},
 		&cli.StringFlag{Name: "max-duration", Usage: "start no new work after `DURATION`, and report the remaining work", Category: cmdline.TablesCategory},
 	}, cmdline.BuildFlags(cmdline.ExternalKeyFlags(), cmdline.TablesCategory), cmdline.GlobalFlags())
-	cmd.Action = jobAction(env, cmdline.SelectTables, parse)
+	cmd.Action = commandAction(env, cmdline.SelectTables, parse)
 	return cmd
 }
 
-// jobAction returns an action that parses the arguments and the flags, runs the job and prints its report.
-func jobAction(env cmdline.Env, parseTables func(*cli.Context) (maintenance.Tables, error), parse jobParser) cli.ActionFunc {
+// commandAction returns an action that parses the arguments and the flags, runs the command and prints its report.
+func commandAction(env cmdline.Env, parseTables func(*cli.Context) (maintenance.Tables, error), parse commandParser) cli.ActionFunc {
 	return cmdline.DocumentAction(env, func(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		tables, err := parseTables(c)
 		if err != nil {

@@ -13,7 +13,7 @@ func statisticsCommand(env cmdline.Env) *cli.Command {
 		Name:    "statistics",
 		Aliases: []string{"compute-table-stats"},
 		Flags:   append(cmdline.BuildFlags(statisticsKeyFlags(), "Statistics:"), cmdline.DryRunFlag()),
-	}, func(c *cli.Context, tables maintenance.Tables) (session.Job, error) {
-		return stepJob(c, tables, maintenance.StatisticsOptions{}, statisticsKeyFlags()), nil
+	}, func(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
+		return stepCommand(c, tables, maintenance.StatisticsOptions{}, statisticsKeyFlags()), nil
 	})
 }

@@ -153,7 +153,7 @@ func publishCommand(env cmdline.Env) *cli.Command {
 				return nil, err
 			}
 
-			return stepJob(c, tables, maintenance.PublishOptions{Results: results, Verify: c.Bool("verify")}, nil).Execute(c, env)
+			return stepCommand(c, tables, maintenance.PublishOptions{Results: results, Verify: c.Bool("verify")}, nil).Execute(c, env)
 		}),
 	}
 }

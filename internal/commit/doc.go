@@ -1,5 +1,5 @@
 // Package commit is the only code that acquires a table's claim and commits to the table. A step opens a
-// [Session] and gives it [Work]. The session runs that work in rounds, each of which makes at most one
+// [Committer] and gives it [Work]. The committer runs that work in rounds, each of which makes at most one
 // commit:
 //
 //  1. Acquire the claim and load the table.

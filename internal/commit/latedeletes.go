@@ -32,7 +32,7 @@ const (
 
 // exposedRewrite returns the work if writers can commit late deletes against it, and otherwise nil.
 func (t *transaction) exposedRewrite() Rewrite {
-	if work, ok := t.work.(Rewrite); ok && t.session.cfg.StaleWriters {
+	if work, ok := t.work.(Rewrite); ok && t.committer.cfg.StaleWriters {
 		return work
 	}
 	return nil
@@ -41,7 +41,7 @@ func (t *transaction) exposedRewrite() Rewrite {
 // yieldToStaleWriters releases the claim and returns ErrYielded if a writer should commit before the work does.
 func (t *transaction) yieldToStaleWriters() error {
 	h := t.round.hold
-	if t.exposedRewrite() == nil || t.session.retries.attempts >= yieldingAttempts || !h.awaitWriter(h.acquired.Add(writerDelay)) {
+	if t.exposedRewrite() == nil || t.committer.retries.attempts >= yieldingAttempts || !h.awaitWriter(h.acquired.Add(writerDelay)) {
 		return nil
 	}
 	t.round.release()
@@ -52,10 +52,10 @@ func (t *transaction) yieldToStaleWriters() error {
 // deletes. It waits for writers with the claim held, so that it is next in the queue. A crash leaves lost deletes,
 // which the next run reports.
 func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
-	s := t.session
-	s.retries.reset()
-	s.isFollowing = true
-	defer func() { s.isFollowing = false }()
+	c := t.committer
+	c.retries.reset()
+	c.isFollowing = true
+	defer func() { c.isFollowing = false }()
 
 	// No later run could rebase the deletes, so a signal leaves time to finish.
 	ctx, cancel := cancelLater(context.WithoutCancel(ctx), ctx, 2*maxWriterDelay)
@@ -65,7 +65,7 @@ func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 	var lost error
 	for mayFollow := true; mayFollow; {
 		queuedAt := time.Now()
-		err := s.RunOnce(ctx, ClaimWork, func(ctx context.Context, r *Round) (Prepared, error) {
+		err := c.RunOnce(ctx, ClaimWork, func(ctx context.Context, r *Round) (Prepared, error) {
 			deletes, err := work.RebaseLateDeletes(ctx, r)
 			if deletes != nil || err != nil && !errors.Is(err, outcome.ErrBroken) {
 				return deletes, err

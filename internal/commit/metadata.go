@@ -25,14 +25,14 @@ import (
 // A rewrite could turn such an error into wrong rows under valid metadata, and an expiration would remove the
 // snapshots that the recovery needs. where is the condition that limits the step, or "". checked lists manifests
 // that an earlier run has checked and that the step does not depend on, and may be nil.
-func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where string, checked *snapshot.Cold) error {
+func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where string, checked *snapshot.Cold) error {
 	head := tbl.CurrentSnapshot()
 	if head == nil {
 		return nil
 	}
 	var selection *filter.Evaluator
 	if where != "" {
-		condition, err := filter.Parse(where, tbl.Schema(), s.started)
+		condition, err := filter.Parse(where, tbl.Schema(), c.started)
 		if err == nil {
 			selection, err = filter.NewEvaluator(tbl.Metadata(), condition)
 		}
@@ -46,9 +46,9 @@ func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where str
 	}
 
 	// The step's plan may hold the other half of the memory.
-	findings, err := check.Metadata(ctx, tbl, head, skips, s.cfg.Memory/2)
+	findings, err := check.Metadata(ctx, tbl, head, skips, c.cfg.Memory/2)
 	if err != nil {
-		return fmt.Errorf("check the metadata of %s: %w", s.Name(), err)
+		return fmt.Errorf("check the metadata of %s: %w", c.Name(), err)
 	}
 
 	// Partition summaries are derived from the entries, so rewriting a manifest corrects them.
@@ -56,11 +56,11 @@ func (s *Session) CheckMetadata(ctx context.Context, tbl *table.Table, where str
 	if len(findings) == 0 {
 		return nil
 	}
-	if latest, err := s.ReloadMain(ctx); err != nil || latest.SnapshotByID(head.SnapshotID) == nil {
+	if latest, err := c.ReloadMain(ctx); err != nil || latest.SnapshotByID(head.SnapshotID) == nil {
 		return err // The files of an expired snapshot may be missing.
 	}
 	f := findings[0]
-	return fmt.Errorf("%s %s: %s; nothing was committed; run compactor check %s: %w", f.FileType, f.File, f.Message, textfmt.ShellQuote(s.Name()), outcome.ErrBroken)
+	return fmt.Errorf("%s %s: %s; nothing was committed; run compactor check %s: %w", f.FileType, f.File, f.Message, textfmt.ShellQuote(c.Name()), outcome.ErrBroken)
 }
 
 // checkServedSchema returns ErrSkipped if a catalog server returns other field IDs than the table's metadata file

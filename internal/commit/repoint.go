@@ -23,26 +23,26 @@ type Repointer interface {
 
 // CheckRepointable is like CheckWritable for a catalog entry that points to target. In particular, it
 // rejects a version that has successors in storage, because the next commit would fork the history.
-func (s *Session) CheckRepointable(ctx context.Context, target *table.Table) error {
-	if err := s.CheckCommittable(ctx, target); err != nil {
+func (c *Committer) CheckRepointable(ctx context.Context, target *table.Table) error {
+	if err := c.CheckCommittable(ctx, target); err != nil {
 		return err
 	}
-	return ownership.NewChecker(s.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
+	return ownership.NewChecker(c.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
 }
 
-// LoadBeforeRepoint is like ReloadMain for a session that began with the target of Repoint. The catalog's version
+// LoadBeforeRepoint is like ReloadMain for a committer that began with the target of Repoint. The catalog's version
 // may precede that target without being stale.
-func (s *Session) LoadBeforeRepoint(ctx context.Context) (*table.Table, error) {
-	s.newest = version{}
-	return s.ReloadMain(ctx)
+func (c *Committer) LoadBeforeRepoint(ctx context.Context) (*table.Table, error) {
+	c.newest = version{}
+	return c.ReloadMain(ctx)
 }
 
 // Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does
 // not load the table. No file is written or deleted, so a crash leaves either location.
 //
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict or ErrAmbiguous.
-func (s *Session) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
-	r := s.newRound()
+func (c *Committer) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
+	r := c.newRound()
 	r.stepCtx = ctx
 	ctx, r.cancelWork = context.WithCancelCause(ctx)
 	defer r.end()
@@ -62,7 +62,7 @@ func (s *Session) Repoint(ctx context.Context, cat Repointer, from string, targe
 		r.Result.Attempts++
 		err := cat.Repoint(sendCtx, from, target)
 		if err != nil {
-			err = s.resolveRepoint(ctx, cat, target, err)
+			err = c.resolveRepoint(ctx, cat, target, err)
 		}
 		r.Result.Committed = err == nil
 		return err
@@ -70,8 +70,8 @@ func (s *Session) Repoint(ctx context.Context, cat Repointer, from string, targe
 }
 
 // resolveRepoint returns nil if the entry points to target although the request failed with cause.
-func (s *Session) resolveRepoint(ctx context.Context, cat Repointer, target *table.Table, cause error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ResolveTimeout)
+func (c *Committer) resolveRepoint(ctx context.Context, cat Repointer, target *table.Table, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.ResolveTimeout)
 	defer cancel()
 
 	switch location, err := cat.MetadataLocation(ctx, target.Identifier()); {
@@ -82,6 +82,6 @@ func (s *Session) resolveRepoint(ctx context.Context, cat Repointer, target *tab
 	case err == nil && catalog.Classify(cause) == catalog.Conflict:
 		return fmt.Errorf("%w; run compactor check again: %w", cause, outcome.ErrConflict)
 	default:
-		return fmt.Errorf("repoint %s: %w: %w", s.Name(), outcome.ErrAmbiguous, errors.Join(cause, err))
+		return fmt.Errorf("repoint %s: %w: %w", c.Name(), outcome.ErrAmbiguous, errors.Join(cause, err))
 	}
 }

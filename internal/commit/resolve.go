@@ -27,12 +27,12 @@ const (
 // 400 Bad Request for an outdated sequence number or format version. A duplicate of an accepted request
 // gets the same response, so the outcome is unknown if the table cannot be loaded.
 func (t *transaction) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
-	s := t.session
+	c := t.committer
 	response, ok := errors.AsType[*catalog.CommitError](rejection)
 	if ok && (response.Status == http.StatusBadRequest || errors.Is(rejection, catalog.ErrInvalidUpdates)) {
-		current, err := s.load(ctx)
+		current, err := c.load(ctx)
 		if err != nil || current.MetadataLocation() != req.base.MetadataLocation() {
-			return s.resolve(ctx, req, rejection, true)
+			return c.resolve(ctx, req, rejection, true)
 		}
 		t.keepsFiles = t.keepsFiles || response.Sent // The unchanged version may be stale.
 	}
@@ -45,8 +45,8 @@ func (t *transaction) resolveRejection(ctx context.Context, req Request, rejecti
 //
 // conflict is true if the catalog reported a conflict. That alone is inconclusive: a proxy that resends
 // an accepted request also receives a conflict.
-func (s *Session) resolve(ctx context.Context, req Request, cause error, conflict bool) (verdict, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.ResolveTimeout)
+func (c *Committer) resolve(ctx context.Context, req Request, cause error, conflict bool) (verdict, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.ResolveTimeout)
 	defer cancel()
 
 	name := tablename.Of(req.base)
@@ -58,12 +58,12 @@ func (s *Session) resolve(ctx context.Context, req Request, cause error, conflic
 	if conflict {
 		msg = "the catalog reported a conflict, reloading the table"
 	}
-	s.Log.Warn().Err(cause).Msg(msg)
+	c.Log.Warn().Err(cause).Msg(msg)
 
 	for delay := minReloadBackoff; ; delay = min(2*delay, maxReloadBackoff) {
 		var applied bool
 		var id int64
-		current, err := s.load(ctx)
+		current, err := c.load(ctx)
 		if err == nil {
 			applied, id, err = req.change.IsApplied(ctx, req, current)
 		}

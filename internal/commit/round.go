@@ -31,8 +31,8 @@ type Round struct {
 	Files  *tableio.Files
 	Result result.Round
 
-	session *Session
-	started time.Time
+	committer *Committer
+	started   time.Time
 
 	writtenAt    time.Time        // wall clock time before the first file was written
 	earlierFiles map[string]int64 // see UseEarlierFiles
@@ -45,9 +45,9 @@ type Round struct {
 	commitHold time.Duration           // least duration of the last hold that was only for the commit; zero before
 }
 
-func (s *Session) newRound() *Round {
-	n := s.nextRound()
-	return &Round{Number: n, Result: result.Round{Round: n}, Files: tableio.New(), session: s, started: time.Now()}
+func (c *Committer) newRound() *Round {
+	n := c.nextRound()
+	return &Round{Number: n, Result: result.Round{Round: n}, Files: tableio.New(), committer: c, started: time.Now()}
 }
 
 // Elapsed returns the duration of the round so far, without the time that it waited for the claim.
@@ -65,19 +65,19 @@ func (r *Round) UseEarlierFiles(sizes map[string]int64, writtenAt time.Time) {
 
 // Summary returns the properties that identify the round's snapshot.
 func (r *Round) Summary() iceberg.Properties {
-	cfg := r.session.cfg
+	cfg := r.committer.cfg
 	return iceberg.Properties{history.KeyRunID: cfg.RunID, history.KeyRound: r.label(), "engine-name": "compactor", "engine-version": cfg.Version}
 }
 
 // NewSnapshot returns the change of a commit that adds one snapshot with the round's Summary.
 func (r *Round) NewSnapshot() Change {
-	return snapshotChange{runID: r.session.cfg.RunID, round: r.label()}
+	return snapshotChange{runID: r.committer.cfg.RunID, round: r.label()}
 }
 
 // label returns the value of history.KeyRound. It is unique within a run, so that an earlier commit is
 // never mistaken for one whose outcome is unknown.
 func (r *Round) label() string {
-	switch step := r.session.Result.Step; {
+	switch step := r.committer.Result.Step; {
 	case step == result.StepCompact || step == result.StepPublish:
 		return strconv.Itoa(r.Number)
 	case r.Number == 1:
@@ -103,7 +103,7 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 		return effect(ctx, deadline)
 	})
 	if err == nil {
-		r.session.retries.reset()
+		r.committer.retries.reset()
 	}
 	return err
 }
@@ -119,15 +119,15 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	}
 
 	id := r.Table.CurrentSnapshot().SnapshotID
-	if current, err := r.session.Reload(ctx); err == nil && current.SnapshotByID(id) == nil {
+	if current, err := r.committer.Reload(ctx); err == nil && current.SnapshotByID(id) == nil {
 		return Invalidatedf("snapshot %d expired while its files were being read", id)
 	}
 	return nil
 }
 
-// run prepares and commits work, and then deletes the files that were not committed.
-func (r *Round) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
-	t := &transaction{round: r, session: r.session, sampled: map[string]bool{}}
+// execute prepares and commits work, and then deletes the files that were not committed.
+func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
+	t := &transaction{round: r, committer: r.committer, sampled: map[string]bool{}}
 	err := r.commit(ctx, t, scope, prepare)
 	if work := t.exposedRewrite(); work != nil && t.applied != nil {
 		err = t.followWriters(ctx, work)
@@ -143,7 +143,7 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
 	defer r.end()
 
-	err := r.classify(ctx, t.run(ctx, scope, prepare))
+	err := r.classify(ctx, t.prepareAndCommit(ctx, scope, prepare))
 	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 	if errors.Is(err, ErrInvalidated) && t.conflicted {
 		err = outcome.Mark(outcome.ErrConflict, err)
@@ -154,8 +154,8 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
-	if r.Result.Attempts > 0 || r.holds > 0 && !r.session.isFollowing {
-		r.session.Result.AddRound(r.Result)
+	if r.Result.Attempts > 0 || r.holds > 0 && !r.committer.isFollowing {
+		r.committer.Result.AddRound(r.Result)
 	}
 }
 
@@ -191,23 +191,23 @@ const (
 
 // acquire acquires the claim. finishing is true if the round has already done its work.
 func (r *Round) acquire(finishing bool) error {
-	s := r.session
+	c := r.committer
 	r.release()
-	if finishing || s.retries.attempts > 0 {
+	if finishing || c.retries.attempts > 0 {
 		r.commitHold = max(r.commitHold, MinCommitHold)
 	}
 
-	claim, err := s.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: s.tbl.Identifier(), UUID: s.identity.UUID(), Finishing: finishing || s.isOvertime})
+	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime})
 	if err != nil {
-		return fmt.Errorf("claim %s: %w", s.Name(), err)
+		return fmt.Errorf("claim %s: %w", c.Name(), err)
 	}
 	r.Result.ClaimWait += result.Seconds(claim.Waited())
 	r.Result.Yields = r.holds
 	r.holds++
 
-	r.hold = newHold(r.stepCtx, claim, s.Log, r.cancelWork)
-	if s.cfg.MaxHold > 0 {
-		limit := max(s.cfg.MaxHold, r.commitHold)
+	r.hold = newHold(r.stepCtx, claim, c.Log, r.cancelWork)
+	if c.cfg.MaxHold > 0 {
+		limit := max(c.cfg.MaxHold, r.commitHold)
 		select {
 		case <-r.backoffs: // It was before this hold.
 		default:
@@ -238,9 +238,9 @@ func (r *Round) noteBackoff() {
 // awaitRetry counts an attempt that ended with cause, and reports whether another is allowed. If so, it backs
 // off until that is due or ctx ends. It releases the claim for that time, unless the claim is kept throughout.
 func (r *Round) awaitRetry(ctx context.Context, cause error) bool {
-	delay, allowed := r.session.retries.spend(cause)
+	delay, allowed := r.committer.retries.spend(cause)
 	if allowed && delay > 0 {
-		if r.session.cfg.MaxHold > 0 {
+		if r.committer.cfg.MaxHold > 0 {
 			r.release()
 		}
 		_ = backoff.Wait(ctx, delay) // The next request reports that ctx has ended.

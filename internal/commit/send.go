@@ -40,7 +40,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 	if v.current, err = t.checkBranchUnchanged(ctx); err != nil {
 		return req, v, err
 	}
-	if req.staged.Updates, err = t.session.withStatistics(ctx, req); err != nil {
+	if req.staged.Updates, err = t.committer.withStatistics(ctx, req); err != nil {
 		return req, v, err
 	}
 
@@ -58,7 +58,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 		return req, v, err
 	}
 	if ctx.Err() != nil {
-		return req, v, fmt.Errorf("commit %s: %w", t.session.Name(), context.Cause(ctx))
+		return req, v, fmt.Errorf("commit %s: %w", t.committer.Name(), context.Cause(ctx))
 	}
 
 	// The claim stays until the outcome is known, so that the next holder sees a settled table.
@@ -90,7 +90,7 @@ func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, e
 		return nil, nil
 	}
 	return current, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, and %s is at %s: %w",
-		t.session.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
+		t.committer.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
 }
 
 // precheck runs the change's Prechecker, if it is one. After a conflict, it returns the current table.
@@ -107,7 +107,7 @@ func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.
 		err = checker.Precheck(t.base, current)
 	}
 	if err != nil {
-		err = fmt.Errorf("check %s before commit: %w", t.session.Name(), err)
+		err = fmt.Errorf("check %s before commit: %w", t.committer.Name(), err)
 	}
 	if !errors.Is(err, outcome.ErrConflict) {
 		current = nil
@@ -118,7 +118,7 @@ func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.
 // reloadDuringHold returns a version of the table that only a writer without the claim can have changed
 // since the base was loaded, or ErrYielded.
 func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error) {
-	current, err := t.session.Reload(ctx)
+	current, err := t.committer.Reload(ctx)
 	if !t.round.holdsClaim() {
 		return nil, ErrYielded
 	}
@@ -155,26 +155,26 @@ func (t *transaction) exchange(ctx context.Context, req Request, deadline time.T
 	sendCtx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 
-	s := t.session
-	meta, location, err := s.cfg.Catalog.CommitTable(sendCtx, req.base.Identifier(), req.staged.Requirements, req.staged.Updates)
+	c := t.committer
+	meta, location, err := c.cfg.Catalog.CommitTable(sendCtx, req.base.Identifier(), req.staged.Requirements, req.staged.Updates)
 	switch catalog.Classify(err) {
 	case catalog.Committed:
-		s.newest = newVersion(meta, location)
+		c.newest = newVersion(meta, location)
 		v := verdict{metadata: meta}
 		if head := branchview.Metadata(meta, branchview.Name(req.base)).CurrentSnapshot(); head != nil {
 			v.snapshotID = head.SnapshotID
 		}
 		return v, nil
 	case catalog.Rejected:
-		return t.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", s.Name(), err))
+		return t.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", c.Name(), err))
 	case catalog.Conflict:
-		return s.resolve(ctx, req, err, true)
+		return c.resolve(ctx, req, err, true)
 	default:
 		t.keepsFiles = true
 		if response, ok := errors.AsType[*catalog.CommitError](err); ok && response.Throttled() {
 			return verdict{throttled: response}, response
 		}
-		return s.resolve(ctx, req, err, false)
+		return c.resolve(ctx, req, err, false)
 	}
 }
 

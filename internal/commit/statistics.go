@@ -23,7 +23,7 @@ func isUpdateRejected(err error) bool {
 
 // StopInheritingStatistics keeps the step's later snapshots from inheriting the table's statistics,
 // because the catalog rejects that or because they are corrupt.
-func (s *Session) StopInheritingStatistics() { s.skipStatistics = true }
+func (c *Committer) StopInheritingStatistics() { c.skipStatistics = true }
 
 // withStatistics returns the request's updates. If they add a snapshot, it appends an update that
 // attaches the table's existing statistics to that snapshot.
@@ -31,17 +31,17 @@ func (s *Session) StopInheritingStatistics() { s.skipStatistics = true }
 // Spark only uses the statistics of the snapshot that it scans. Trino uses those of the nearest
 // ancestor, but only until that ancestor expires. Partition statistics count files, so they are not
 // inherited.
-func (s *Session) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
+func (c *Committer) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
 	add := slices.IndexFunc(req.staged.Updates, func(u table.Update) bool { return u.Action() == table.UpdateAddSnapshot })
 	meta := req.base.Metadata()
 	parent := history.Head(req.base)
-	if add < 0 || s.skipStatistics || history.NearestStatistics(meta, parent) == nil {
+	if add < 0 || c.skipStatistics || history.NearestStatistics(meta, parent) == nil {
 		return req.staged.Updates, nil
 	}
 
 	// Another engine can replace statistics, or expire them and delete their file, without moving
 	// main. No commit requirement detects that, so use the latest metadata if it is available.
-	if latest, err := s.Reload(ctx); err == nil {
+	if latest, err := c.Reload(ctx); err == nil {
 		meta = latest.Metadata()
 	}
 	file := history.NearestStatistics(meta, parent)

@@ -16,7 +16,7 @@ import (
 // therefore stays in doubt, and a retry follows only after a reload shows that it was not applied. Both
 // assert the same head, so they cannot both apply.
 func (t *transaction) awaitThrottling(ctx context.Context, req Request, response *catalog.CommitError) error {
-	r, s := t.round, t.session
+	r, s := t.round, t.committer
 	for {
 		s.Log.Warn().Err(response).Msg("commit was throttled")
 		allowed := r.awaitRetry(ctx, response)
@@ -40,10 +40,10 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 
 // settle reloads the table to look for the request in doubt. Like resolve, it reads even after ctx is canceled.
 func (t *transaction) settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.session.cfg.ResolveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.committer.cfg.ResolveTimeout)
 	defer cancel()
 
-	current, err := t.session.Reload(ctx)
+	current, err := t.committer.Reload(ctx)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (t *transaction) settle(ctx context.Context) error {
 
 // resolveThrottled determines the outcome of a throttled request that cannot be retried.
 func (t *transaction) resolveThrottled(ctx context.Context, req Request, response error) error {
-	v, err := t.session.resolve(ctx, req, response, false)
+	v, err := t.committer.resolve(ctx, req, response, false)
 	switch {
 	case err == nil:
 		t.applied = &v

@@ -16,9 +16,9 @@ import (
 
 // transaction commits one result of Work.Prepare, with as many requests as that takes.
 type transaction struct {
-	round   *Round
-	session *Session
-	work    Prepared
+	round     *Round
+	committer *Committer
+	work      Prepared
 	// preparedIn is the number of the hold during which Work.Prepare was called, or 0 without the claim.
 	preparedIn int
 
@@ -43,7 +43,7 @@ type transaction struct {
 	applied    *verdict // nil until the work is known to be committed
 }
 
-func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
+func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
 	r := t.round
 	if scope == ClaimWork {
 		if err := t.loadUnderClaim(ctx); err != nil {
@@ -69,7 +69,7 @@ func (t *transaction) run(ctx context.Context, scope Scope, prepare func(context
 				r.commitHold = min(2*r.commitHold, maxCommitHold)
 			}
 			if !r.awaitRetry(ctx, err) {
-				return t.session.retries.exhausted(err)
+				return t.committer.retries.exhausted(err)
 			}
 		case err != nil:
 			return err
@@ -95,7 +95,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 	}
 
 	r := t.round
-	t.session.retries.start()
+	t.committer.retries.start()
 	req, v, err := t.send(ctx)
 	if errors.Is(err, ErrYielded) {
 		return err
@@ -118,8 +118,8 @@ func (t *transaction) attempt(ctx context.Context) error {
 	case v.current != nil:
 		return t.awaitConflictRetry(ctx, v.current, err)
 	case v.notApplied && len(req.staged.Updates) > len(t.request.staged.Updates) && isUpdateRejected(err):
-		t.session.Log.Warn().Err(err).Msg("the catalog rejected a commit that keeps table statistics; retrying without them")
-		t.session.StopInheritingStatistics()
+		t.committer.Log.Warn().Err(err).Msg("the catalog rejected a commit that keeps table statistics; retrying without them")
+		t.committer.StopInheritingStatistics()
 		return nil
 	}
 	return err
@@ -128,7 +128,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 // loadUnderClaim ensures that the claim is held, and that base was loaded during this hold. No writer that
 // uses the claim can then move the branch before a request that is sent during the same hold.
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
-	r, s := t.round, t.session
+	r, s := t.round, t.committer
 	if !r.holdsClaim() {
 		t.base = nil
 		t.isConfirmed = false
@@ -162,7 +162,7 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 		applied, id, err := req.change.IsApplied(ctx, *req, current)
 		switch {
 		case err != nil:
-			return fmt.Errorf("commit %s: %w; %s: %w", t.session.Name(), outcome.ErrAmbiguous, req.change.KeptFiles(), err)
+			return fmt.Errorf("commit %s: %w; %s: %w", t.committer.Name(), outcome.ErrAmbiguous, req.change.KeptFiles(), err)
 		case applied:
 			t.applied = &verdict{snapshotID: id}
 			return nil
@@ -183,7 +183,7 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 func (t *transaction) stage(ctx context.Context) error {
 	// A writer that bypasses the catalog causes no conflict, and may have committed during the work.
 	if !t.isConfirmed {
-		if err := t.session.Ownership.CheckCommit(ctx, t.base); err != nil {
+		if err := t.committer.Ownership.CheckCommit(ctx, t.base); err != nil {
 			return err
 		}
 		if err := t.confirmStorage(ctx); err != nil {
@@ -197,7 +197,7 @@ func (t *transaction) stage(ctx context.Context) error {
 		return nil
 	}
 
-	if err := t.session.checkPublished(t.base); err != nil {
+	if err := t.committer.checkPublished(t.base); err != nil {
 		return err
 	}
 
@@ -216,7 +216,7 @@ func (t *transaction) stage(ctx context.Context) error {
 	}
 	staged, change, err := t.work.Stage(ctx, t.base)
 	if err != nil {
-		return fmt.Errorf("stage commit of %s: %w", t.session.Name(), err)
+		return fmt.Errorf("stage commit of %s: %w", t.committer.Name(), err)
 	}
 	t.request = &Request{base: t.base, staged: staged, change: change, files: t.round.Files}
 	return nil
@@ -243,7 +243,7 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 	}
 
 	// After a backoff, the version that resolved the conflict is likely stale.
-	if t.validOn = nil; t.session.retries.attempts > immediateRetries {
+	if t.validOn = nil; t.committer.retries.attempts > immediateRetries {
 		t.base = nil
 	}
 	return nil
@@ -251,7 +251,7 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 
 // recordConcurrentCommits reports and logs the snapshots that are in current but not in before.
 func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
-	s := t.session
+	c := t.committer
 	for _, snap := range current.Metadata().Snapshots() {
 		if before.Metadata().SnapshotByID(snap.SnapshotID) != nil {
 			continue
@@ -262,14 +262,14 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 			commit.Operation = string(snap.Summary.Operation)
 			commit.Engine = history.Engine(snap.Summary.Properties)
 		}
-		s.Result.ConcurrentCommits = append(s.Result.ConcurrentCommits, commit)
-		s.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
+		c.Result.ConcurrentCommits = append(c.Result.ConcurrentCommits, commit)
+		c.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
 	}
 }
 
 // cleanUp deletes the files that no commit can reference, and reports the others as kept.
 func (t *transaction) cleanUp(ctx context.Context) {
-	s, files := t.session, t.round.Files
+	s, files := t.committer, t.round.Files
 	defer files.Close()
 
 	unused := files.Created()

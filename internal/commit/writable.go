@@ -15,11 +15,11 @@ import (
 
 // CheckCommittable returns ErrSkipped if the catalog cannot commit to tbl, so that no work is wasted.
 // A catalog without atomic commits is a failure instead.
-func (s *Session) CheckCommittable(ctx context.Context, tbl *table.Table) error {
-	if err := s.cfg.Catalog.CanCommit(tbl); err != nil {
+func (c *Committer) CheckCommittable(ctx context.Context, tbl *table.Table) error {
+	if err := c.cfg.Catalog.CanCommit(tbl); err != nil {
 		return fmt.Errorf("no commit to %s can succeed: %w: %w", tablename.Of(tbl), err, outcome.ErrSkipped)
 	}
-	if err := s.cfg.Catalog.CheckAtomicCommits(ctx, tbl.Identifier()); err != nil {
+	if err := c.cfg.Catalog.CheckAtomicCommits(ctx, tbl.Identifier()); err != nil {
 		return fmt.Errorf("check catalog of %s: %w", tablename.Of(tbl), err)
 	}
 	return nil
@@ -27,26 +27,26 @@ func (s *Session) CheckCommittable(ctx context.Context, tbl *table.Table) error 
 
 // CheckWritable returns ErrSkipped if the catalog cannot commit to tbl, if new files would be written
 // with the wrong field IDs, if the table is not this catalog entry's to change, or under Config.AwaitsPublishing.
-func (s *Session) CheckWritable(ctx context.Context, tbl *table.Table) error {
-	if err := s.CheckCommittable(ctx, tbl); err != nil {
+func (c *Committer) CheckWritable(ctx context.Context, tbl *table.Table) error {
+	if err := c.CheckCommittable(ctx, tbl); err != nil {
 		return err
 	}
-	if err := s.checkPublished(tbl); err != nil {
+	if err := c.checkPublished(tbl); err != nil {
 		return err
 	}
-	if !s.cfg.Catalog.IsMetastore() {
+	if !c.cfg.Catalog.IsMetastore() {
 		if err := checkServedSchema(ctx, tbl); err != nil {
 			return err
 		}
 	}
-	return s.Ownership.CheckCommit(ctx, tbl)
+	return c.Ownership.CheckCommit(ctx, tbl)
 }
 
 // checkPublished returns ErrSkipped if main may be about to be fast-forwarded, which any commit to it would prevent. The
 // wait counts from a branch's first write, so neither an abandoned nor a permanent branch stops maintenance.
-func (s *Session) checkPublished(tbl *table.Table) error {
+func (c *Committer) checkPublished(tbl *table.Table) error {
 	meta, head := tbl.Metadata(), tbl.CurrentSnapshot()
-	if !s.cfg.AwaitsPublishing || s.isFollowing || head == nil || branchview.Name(tbl) != table.MainBranch {
+	if !c.cfg.AwaitsPublishing || c.isFollowing || head == nil || branchview.Name(tbl) != table.MainBranch {
 		return nil
 	}
 

@@ -32,9 +32,9 @@ type CleanupOptions struct {
 	DryRun bool
 }
 
-// Cleanup deletes the files that compactor's own expirations have released, and no others. A step calls:
+// Cleanup deletes the files that compactor's own expirations have made unreachable, and no others. A step calls:
 //
-//  1. Resume and Validate, for the releases that earlier runs have recorded and not finished.
+//  1. Resume and Validate, for the pending deletes that earlier runs have recorded and not finished.
 //  2. CheckOwnership and Predict, before anything changes.
 //  3. Record before the commit, and Confirm or Abandon after it.
 //  4. Sweep.
@@ -47,11 +47,11 @@ type Cleanup struct {
 	opts  CleanupOptions
 	log   zerolog.Logger
 
-	intent    *release        // recorded, but not yet confirmed
-	due       []*release      // for the next sweep
-	obsolete  []*release      // to be removed from the record
-	outside   map[string]bool // the recorded files that wait for the operator's permission
-	recordErr error           // of the latest update of the record
+	intent    *pendingDelete   // recorded, but not yet confirmed
+	due       []*pendingDelete // for the next sweep
+	obsolete  []*pendingDelete // to be removed from the record
+	outside   map[string]bool  // the recorded files that wait for the operator's permission
+	recordErr error            // of the latest update of the record
 
 	verdict   ownership.Verdict
 	guests    []ownership.Guest
@@ -91,7 +91,7 @@ func (c *Cleanup) Unfinished() (snapshots int) {
 // IsPending reports whether the next Sweep has work.
 func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
 
-// Resume reads the record, and adds the releases that are due to Unfinished. It only reads. Without a record, it
+// Resume reads the record, and adds the pending deletes that are due to Unfinished. It only reads. Without a record, it
 // sends one request. isExpiring says whether the step will expire more snapshots, and so sweep in any case.
 // If the record cannot be read, Notes says so, because leftover files are harmless.
 func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
@@ -100,13 +100,13 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	if err != nil || c.opts.isForbidden(files) {
 		return
 	}
-	_, releases, err := readReleases(ctx, tbl)
+	_, pending, err := readPendingDeletes(ctx, tbl)
 	if err != nil {
 		c.noteUnresumed(err)
 		return
 	}
 
-	for _, r := range releases {
+	for _, r := range pending {
 		if r.TableUUID != catalog.IdentityOf(tbl).UUID() {
 			continue
 		}
@@ -132,7 +132,7 @@ func (c *Cleanup) noteUnresumed(err error) {
 	c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
 }
 
-// Validate compares the resumed releases with the table, and takes those that it cannot confirm out of Unfinished.
+// Validate compares the resumed pending deletes with the table, and takes those that it cannot confirm out of Unfinished.
 // It only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
 	if len(c.due) == 0 {
@@ -192,11 +192,11 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 // Predict counts and lists the files that Sweep would delete after the expiring snapshots are removed from tbl.
 // simulated is that result. It only reads, and fails wherever the sweep would fail to read.
 func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expiring []table.Snapshot) (files result.FileSweep, _ error) {
-	releases := slices.Clone(c.due)
+	pending := slices.Clone(c.due)
 	if len(expiring) > 0 {
-		releases = append(releases, newRelease(tbl, expiring, c.opts.GracePeriod))
+		pending = append(pending, newPendingDelete(tbl, expiring, c.opts.GracePeriod))
 	}
-	s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), releases)
+	s, err := c.newSweep(ctx, simulated, simulated.Metadata().Snapshots(), pending)
 	if err == nil && c.opts.DryRun {
 		err = s.confirmTrash(ctx)
 	}
@@ -215,7 +215,7 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []table.Snapshot) {
 	c.Abandon()
 	if len(expiring) > 0 {
-		c.intent = newRelease(base, expiring, c.opts.GracePeriod)
+		c.intent = newPendingDelete(base, expiring, c.opts.GracePeriod)
 		c.save(ctx, base, c.intent)
 	}
 }
@@ -223,9 +223,9 @@ func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []tabl
 // Disclaim takes the place of Record before a commit that keeps the files of the expiring snapshots. A killed
 // run may have recorded the same snapshots, and the commit would then pass for its own.
 func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []table.Snapshot) error {
-	_, releases, err := readReleases(ctx, base)
+	_, pending, err := readPendingDeletes(ctx, base)
 	if err == nil {
-		err = updateReleases(ctx, base, nil, slices.DeleteFunc(releases, func(r *release) bool { return !r.hasAny(history.IDs(expiring)) }))
+		err = updatePendingDeletes(ctx, base, nil, slices.DeleteFunc(pending, func(r *pendingDelete) bool { return !r.hasAny(history.IDs(expiring)) }))
 	}
 	if err != nil {
 		return fmt.Errorf("ensure that no later run deletes the kept files: %w", err)
@@ -274,9 +274,9 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 		}
 	}
 
-	// Earlier runs' releases are stored again, because Validate may have confirmed them.
+	// Earlier runs' pending deletes are stored again, because Validate may have confirmed them.
 	ready := c.due
-	if slices.ContainsFunc(ready, func(r *release) bool { return r.isResumed }) {
+	if slices.ContainsFunc(ready, func(r *pendingDelete) bool { return r.isResumed }) {
 		c.save(ctx, current, ready...)
 	}
 
@@ -324,7 +324,7 @@ func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []s
 // recordOutside remembers the files that a sweep has found out of scope, because no manifest leads to them
 // once the operator follows the advice.
 func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
-	r := &release{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
+	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
 	for _, path := range s.outside {
 		switch {
 		case c.outside[path]:
@@ -340,19 +340,19 @@ func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	}
 }
 
-// Close removes the finished and abandoned releases from the record, even if ctx is done. A dry run must not call it.
+// Close removes the finished and abandoned pending deletes from the record, even if ctx is done. A dry run must not call it.
 func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 	c.save(ctx, tbl)
 }
 
-// save stores releases in the record and removes the obsolete ones. It records nothing if no sweep may delete files.
-func (c *Cleanup) save(ctx context.Context, tbl *table.Table, releases ...*release) {
+// save stores pending deletes in the record and removes the obsolete ones. It records nothing if no sweep may delete files.
+func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendingDelete) {
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return
 	}
-	if c.recordErr = updateReleases(ctx, tbl, releases, c.obsolete); c.recordErr != nil {
+	if c.recordErr = updatePendingDeletes(ctx, tbl, pending, c.obsolete); c.recordErr != nil {
 		c.log.Debug().Err(c.recordErr).Msg("cannot record the cleanup")
 		return
 	}

@@ -23,18 +23,18 @@ import (
 // maxOutsideFiles limits the files out of scope that the record lists, to about 4 MiB.
 const maxOutsideFiles = 25_000
 
-// release is an entry of the cleanup record: the snapshots that one of compactor's commits removes, with the
+// pendingDelete is an entry of the cleanup record: the snapshots that one of compactor's commits removes, with the
 // intent to delete their files. It is written before the commit, confirmed after it, and removed after the sweep.
 //
 // The record is untrusted. It names the manifest lists from which a sweep starts, and Sweep decides what is dead.
-type release struct {
+type pendingDelete struct {
 	ID        string `json:"id"`
 	TableUUID string `json:"table-uuid"` // Tables can share a location.
 
 	Snapshots  []recordedSnapshot `json:"snapshots"`
 	Statistics []string           `json:"statistics,omitempty"`
 	// Boundary holds the first and last snapshots of each stretch of history that the commit retains. It does not
-	// release their files, even if an expiration that keeps its files removes them before the sweep.
+	// give up their files, even if an expiration that keeps its files removes them before the sweep.
 	Boundary []recordedSnapshot `json:"boundary,omitempty"`
 	// Outside takes the place of the snapshots after a sweep. It lists their dead files that were out of scope.
 	Outside []string `json:"outside,omitempty"`
@@ -57,10 +57,10 @@ type recordedSnapshot struct {
 	Manifests    []string `json:"manifests,omitempty"` // Format version 1 allows this instead of a manifest list.
 }
 
-// newRelease describes a commit that removes the expiring snapshots from base.
-func newRelease(base *table.Table, expiring []table.Snapshot, gracePeriod time.Duration) *release {
+// newPendingDelete describes a commit that removes the expiring snapshots from base.
+func newPendingDelete(base *table.Table, expiring []table.Snapshot, gracePeriod time.Duration) *pendingDelete {
 	meta := base.Metadata()
-	r := &release{ID: rand.Text(), TableUUID: catalog.IdentityOf(base).UUID(), UnconfirmedOn: base.MetadataLocation(), GracePeriod: gracePeriod}
+	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(base).UUID(), UnconfirmedOn: base.MetadataLocation(), GracePeriod: gracePeriod}
 
 	expires := history.IDSet(history.IDs(expiring))
 	present := history.IDSet(history.IDs(meta.Snapshots()))
@@ -100,40 +100,40 @@ func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
 	return snapshots
 }
 
-// hasAny reports whether r releases one of the snapshots with the given IDs.
-func (r *release) hasAny(ids []int64) bool {
+// hasAny reports whether r has one of the snapshots with the given IDs.
+func (r *pendingDelete) hasAny(ids []int64) bool {
 	set := history.IDSet(ids)
 	return slices.ContainsFunc(r.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
 }
 
-// readReleases returns the entries of the cleanup record in tbl's location. An invalid record has none.
-func readReleases(ctx context.Context, tbl *table.Table) (records.Record, []*release, error) {
+// readPendingDeletes returns the entries of the cleanup record in tbl's location. An invalid record has none.
+func readPendingDeletes(ctx context.Context, tbl *table.Table) (records.Record, []*pendingDelete, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return records.Record{}, nil, err
 	}
 
-	var releases []*release
+	var pending []*pendingDelete
 	record := records.Open(files, tbl.Location(), records.Cleanup)
-	if err = record.Read(ctx, &releases); errors.Is(err, records.ErrInvalid) {
+	if err = record.Read(ctx, &pending); errors.Is(err, records.ErrInvalid) {
 		return record, nil, nil
 	}
-	return record, slices.DeleteFunc(releases, func(r *release) bool { return r == nil }), err
+	return record, slices.DeleteFunc(pending, func(r *pendingDelete) bool { return r == nil }), err
 }
 
-// updateReleases stores and removes entries. It reads the record again, so that it keeps those of concurrent runs.
-func updateReleases(ctx context.Context, tbl *table.Table, stored, removed []*release) error {
+// updatePendingDeletes stores and removes entries. It reads the record again, so that it keeps those of concurrent runs.
+func updatePendingDeletes(ctx context.Context, tbl *table.Table, stored, removed []*pendingDelete) error {
 	changed := slices.Concat(stored, removed)
 	if len(changed) == 0 {
 		return nil
 	}
-	record, before, err := readReleases(ctx, tbl)
+	record, before, err := readPendingDeletes(ctx, tbl)
 	if err != nil {
 		return err
 	}
 
-	after := slices.DeleteFunc(slices.Clone(before), func(r *release) bool {
-		return slices.ContainsFunc(changed, func(other *release) bool { return other.ID == r.ID })
+	after := slices.DeleteFunc(slices.Clone(before), func(r *pendingDelete) bool {
+		return slices.ContainsFunc(changed, func(other *pendingDelete) bool { return other.ID == r.ID })
 	})
 	switch {
 	case len(stored) == 0 && len(after) == len(before):
@@ -160,9 +160,9 @@ func confirmDead(ctx context.Context, current *table.Table, recorded []string) (
 	}), nil
 }
 
-// isValid reports whether a recorded release can be swept. It is false for good if the commit did not apply, has
-// lost a ref, or if the release names corrupt manifests or live files. retained are all snapshots of current.
-func (r *release) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
+// isValid reports whether a recorded pending delete can be swept. It is false for good if the commit did not apply, has
+// lost a ref, or if the pending delete names corrupt manifests or live files. retained are all snapshots of current.
+func (r *pendingDelete) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
 	if len(r.Snapshots)+len(r.Statistics) == 0 {
 		return len(r.Outside) > 0, nil
 	}
@@ -206,8 +206,8 @@ func (r *release) isValid(ctx context.Context, current *table.Table, retained []
 }
 
 // isInMetadataLog reports whether the log shows one commit that has removed exactly r's snapshots and lost no ref.
-// It settles a release whose run ended between sending the commit and confirming it.
-func (r *release) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
+// It settles a pending delete whose run ended between sending the commit and confirming it.
+func (r *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
 	log := append(history.MetadataLog(current.Metadata()), current.MetadataLocation())
 	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(r.UnconfirmedOn) })
 	if base < 0 {

@@ -4,7 +4,7 @@
 // references are always read completely. Package ownership looks for other users: its evidence stops a step. Because no
 // search is complete, the store confines deletes to the table, and files wait in the trash by default.
 //
-//   - [Cleanup] deletes the files that compactor's own expirations have released.
+//   - [Cleanup] deletes the files that compactor's own expirations have made unreachable.
 //   - [Orphans] removes the files that nothing references.
 //   - [PurgeTrash] deletes the files of the trash whose grace period has ended.
 //   - [DeleteUncommitted] and [DeleteOldMetadata] clean up after a commit attempt.

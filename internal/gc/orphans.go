@@ -278,11 +278,11 @@ func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 	}
 
 	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised.
-	_, releases, err := readReleases(ctx, s.tbl)
+	_, pending, err := readPendingDeletes(ctx, s.tbl)
 	if err != nil {
 		return err
 	}
-	for _, r := range releases {
+	for _, r := range pending {
 		if !s.opts.EmptyTrash {
 			s.opts.GracePeriod = max(s.opts.GracePeriod, r.GracePeriod)
 		}

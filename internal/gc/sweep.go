@@ -54,7 +54,7 @@ var errDeletesFailed = errors.New("some files could not be deleted")
 // after the commit, according to both the catalog's response and the metadata file.
 //
 //   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
-//     entry or a statistics file, or an earlier sweep has found that (release.Outside).
+//     entry or a statistics file, or an earlier sweep has found that (pendingDelete.Outside).
 //   - No snapshot that the expiration retained, and that someone else has since expired, references it.
 //   - The file is in the table's scope (store.FS.WithScope).
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
@@ -78,12 +78,12 @@ type sweep struct {
 	gracePeriod time.Duration // 0 deletes files at once
 	expired     []table.Snapshot
 	statistics  []string         // files of the expired snapshots
-	recorded    []string         // see release.Outside
+	recorded    []string         // see pendingDelete.Outside
 	current     *table.Table     // loaded after the commit
 	retained    []table.Snapshot // snapshots of current
 	scan        *reachability
 
-	unreleased protectedFiles // see release.Boundary
+	atBoundary protectedFiles // see pendingDelete.Boundary
 	unresolved []string       // metadata files that another catalog may use
 	protected  protectedFiles // referenced by an unresolved version
 	guests     *guestFiles
@@ -111,8 +111,8 @@ type batch struct {
 	sizes fileSizes
 }
 
-// newSweep plans the sweep of releases. It reads the manifest lists, and finds the files that must be kept.
-func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, releases []*release) (*sweep, error) {
+// newSweep plans the sweep of pending deletes. It reads the manifest lists, and finds the files that must be kept.
+func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, pending []*pendingDelete) (*sweep, error) {
 	storage, err := tableio.Open(ctx, current)
 	if err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	}
 
 	var boundary []table.Snapshot
-	for _, r := range releases {
+	for _, r := range pending {
 		if r.hasAny(history.IDs(retained)) { // The table may have been restored since the commit.
 			return nil, errors.New("an expired snapshot is in the table again, so nothing was deleted")
 		}
@@ -145,8 +145,8 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 
 	// A repair may have expired a boundary snapshot because of its wrong counts.
 	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
-	s.unreleased = protectedFiles{}
-	if err := s.unreleased.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
+	s.atBoundary = protectedFiles{}
+	if err := s.atBoundary.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
 		return nil, err
 	}
 
@@ -328,14 +328,14 @@ func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.F
 	for _, p := range paths {
 		switch {
 		case s.storage.CheckScope(p) != nil:
-			if len(s.outside) <= maxOutsideFiles && !s.unreleased.contains(p) {
+			if len(s.outside) <= maxOutsideFiles && !s.atBoundary.contains(p) {
 				s.outside = append(s.outside, p)
 			}
 			files.Outside++
 			if len(files.OutsidePaths) < maxOutside {
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
-		case s.unreleased.contains(p), tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
+		case s.atBoundary.contains(p), tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
 		case s.protected.contains(p):
 			s.hasKeptUnresolved = true
 			files.Protected = &planner.Skip{Subject: s.unresolved[0], Reason: ownership.UnresolvedReason(s.current, s.unresolved)}

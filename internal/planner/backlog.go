@@ -118,7 +118,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 	if b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale) {
 		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
-			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !IsOutput(e)
+			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !isOutput(e)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 	for {
 		selected := b.selectFiles(data, deletes, scale)
 		if len(selected) == 0 {
-			wellSized := slices.DeleteFunc(slices.Clone(data), b.options.HasWrongSize)
+			wellSized := slices.DeleteFunc(slices.Clone(data), b.options.hasWrongSize)
 			selected = b.selectFiles(wellSized, deletes, scale)
 		}
 		if len(selected) == 0 {

@@ -58,7 +58,7 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
-	m.lacksLayout = v.properties[property.ColdFrontSortKey] != "" && !IsOutput(e)
+	m.lacksLayout = v.properties[property.ColdFrontSortKey] != "" && !isOutput(e)
 	if m.lacksLayout {
 		limit := int64(v.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
 		m.longRowGroups = limit > 0 && e.File.Count()/int64(max(1, len(e.File.SplitOffsets()))) > limit
@@ -76,7 +76,7 @@ func (v *evaluator) highestDeleteRatio() float64 {
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.
 func (v *evaluator) isCandidate(e *snapshot.Entry, m mark) bool {
-	return v.options.RewriteAll || v.options.HasWrongSize(e) || m.small && m.lacksLayout || m.tooManyDeletes || m.longRowGroups
+	return v.options.RewriteAll || v.options.hasWrongSize(e) || m.small && m.lacksLayout || m.tooManyDeletes || m.longRowGroups
 }
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {

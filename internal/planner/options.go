@@ -198,13 +198,13 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 	return !o.RequireGain && df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
-// HasWrongSize reports whether a data file is a candidate because of its size.
+// hasWrongSize reports whether a data file is a candidate because of its size.
 //
 // A writer's file of medium size must not be rewritten for the gain of the tiny files next to it. The outputs of
 // earlier runs keep growing through the tiers until they are full.
-func (o Options) HasWrongSize(e *snapshot.Entry) bool {
+func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	limit := o.MinFileSize
-	if o.RequireGain && !IsOutput(e) {
+	if o.RequireGain && !isOutput(e) {
 		limit = min(limit, MaxPayingSize(o.TargetFileSize))
 	}
 	return entrySize(e) < limit || o.isOversized(e.File)

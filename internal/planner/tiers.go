@@ -37,7 +37,7 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 
 	// Two kinds of partition are merged completely. The first is neglected: it has many small files, and none
 	// is our output. This merge leaves an output behind, so it does not repeat.
-	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return IsOutput(f.Entry) })
+	isMaintained := slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return isOutput(f.Entry) })
 	isNeglected := !isMaintained && len(g.Files) >= neglectedFiles
 
 	// The second is quiet: its writers have moved on, so the small files will never catch up. A recent output
@@ -173,8 +173,8 @@ func (g Group) OutputSuffix() string {
 
 func isSettled(e *snapshot.Entry) bool { return strings.HasSuffix(e.Path(), settledSuffix) }
 
-// IsOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
-func IsOutput(e *snapshot.Entry) bool {
+// isOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
+func isOutput(e *snapshot.Entry) bool {
 	return strings.HasSuffix(e.Path(), MergedSuffix) || isSettled(e)
 }
 

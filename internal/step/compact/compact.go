@@ -77,9 +77,9 @@ func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.T
 type Compaction struct {
 	Tally *Tally
 
-	session  *commit.Session
-	rewriter Rewriter
-	opts     Options
+	committer *commit.Committer
+	rewriter  Rewriter
+	opts      Options
 
 	batches   *tableplan.Batches
 	plan      *planner.Plan // of the current batch
@@ -92,22 +92,22 @@ type Compaction struct {
 }
 
 // New returns a Compaction that has not planned yet. The caller must call End.
-func New(s *commit.Session, rewriter Rewriter, o Options) *Compaction {
-	c := &Compaction{session: s, rewriter: rewriter, opts: o}
-	c.Tally = &Tally{session: s, rep: &s.Result, left: map[string]result.WorkLeft{}}
-	c.rewrites = &rewriteRounds{compaction: c, pacer: newPacer(o, s.Config().MaxHold)}
+func New(committer *commit.Committer, rewriter Rewriter, o Options) *Compaction {
+	c := &Compaction{committer: committer, rewriter: rewriter, opts: o}
+	c.Tally = &Tally{committer: committer, rep: &committer.Result, left: map[string]result.WorkLeft{}}
+	c.rewrites = &rewriteRounds{compaction: c, pacer: newPacer(o, committer.Config().MaxHold)}
 	c.conversions = &conversionRounds{compaction: c}
 	return c
 }
 
 // End completes and returns the step's result.
 func (c *Compaction) End(ctx context.Context, err error) (result.Step, error) {
-	if stoppedEarly := c.session.Result.Limits.Groups > 0; stoppedEarly {
+	if stoppedEarly := c.committer.Result.Limits.Groups > 0; stoppedEarly {
 		c.Tally.leaveBatches(c.plan, c.batches.FilesLeft())
 	}
 	c.Tally.finish()
 	c.closeBatches()
-	return c.session.End(ctx, err)
+	return c.committer.End(ctx, err)
 }
 
 // RunOn plans and executes the compaction. If workers is nil, this process rewrites the groups.
@@ -139,7 +139,7 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	if err == nil {
 		err = c.rejectLostDeletes(ctx, tbl)
 	}
-	switch s := c.session; {
+	switch s := c.committer; {
 	case err != nil:
 		return false, err
 	case found:
@@ -188,8 +188,8 @@ func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	}
 
 	rep.Malformed = len(c.plan.Malformed)
-	c.session.Result.Plan = rep
-	return c.session.Conclude(outcome.Planned, result.CompactionPlanned)
+	c.committer.Result.Plan = rep
+	return c.committer.Conclude(outcome.Planned, result.CompactionPlanned)
 }
 
 // maxPasses bounds how often one step surveys a table to which writers keep adding work.
@@ -202,7 +202,7 @@ func (c *Compaction) execute(ctx context.Context) error {
 		return err
 	}
 
-	rep := &c.session.Result
+	rep := &c.committer.Result
 	for pass, commitsBefore := 1, 0; ; pass++ {
 		if err := c.finishPass(ctx); err != nil {
 			return err
@@ -228,8 +228,8 @@ func (c *Compaction) Conclude() error {
 
 // finishPass commits the work of the batches that have not been planned, or until the round limit.
 func (c *Compaction) finishPass(ctx context.Context) error {
-	for c.batches.More() && c.session.Result.Limits.Groups == 0 {
-		tbl, err := c.session.Reload(ctx)
+	for c.batches.More() && c.committer.Result.Limits.Groups == 0 {
+		tbl, err := c.committer.Reload(ctx)
 		if err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (c *Compaction) finishPass(ctx context.Context) error {
 func (c *Compaction) executeBatch(ctx context.Context) error {
 	err := c.rewrites.run(ctx)
 	if err != nil || len(c.plan.Groups) > 0 {
-		c.session.Result.Limits = result.Limits{Rounds: c.session.Config().MaxRounds, Groups: len(c.plan.Groups)}
+		c.committer.Result.Limits = result.Limits{Rounds: c.committer.Config().MaxRounds, Groups: len(c.plan.Groups)}
 		return err
 	}
 	return c.executeDeletes(ctx)
@@ -261,12 +261,12 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 
 	// Any committed rewrite has already removed unused delete files and repaired the manifests.
 	needsCleanup := !c.Tally.hasCommittedBatch() && len(c.plan.Unused)+len(c.plan.Malformed) > 0
-	mayHaveMerges := c.hasMerges || c.opts.Plan.EagerDeletes || c.session.Result.DeletesConverted > 0
+	mayHaveMerges := c.hasMerges || c.opts.Plan.EagerDeletes || c.committer.Result.DeletesConverted > 0
 	if !needsCleanup && !mayHaveMerges {
 		return nil
 	}
 	rounds := &deleteRounds{compaction: c}
-	err := c.session.Run(ctx, commit.ClaimWork, rounds)
+	err := c.committer.Run(ctx, commit.ClaimWork, rounds)
 	c.Tally.Skip(rounds.skipped...)
 	return err
 }
@@ -275,8 +275,8 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
 	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
-	c.session.Result.Skipped = nil
-	c.session.Result.Postponed = planner.Postponed{}
+	c.committer.Result.Skipped = nil
+	c.committer.Result.Postponed = planner.Postponed{}
 }
 
 func (c *Compaction) closeBatches() {
@@ -284,7 +284,7 @@ func (c *Compaction) closeBatches() {
 		return
 	}
 	if err := c.batches.Close(); err != nil {
-		c.session.Log.Warn().Err(err).Msg("cannot remove a temporary file")
+		c.committer.Log.Warn().Err(err).Msg("cannot remove a temporary file")
 	}
 	c.batches = nil
 }
@@ -298,7 +298,7 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 			err = engine.Inspect(ctx, tbl, next)
 		}
 		if err != nil {
-			return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+			return false, fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 		}
 
 		c.Tally.startBatch()
@@ -314,7 +314,7 @@ func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) 
 	conversion := c.conversions.planned(tbl)
 	c.hasMerges = merges.Files() > 0
 	c.Tally.setPlan(tbl, plan, slices.Concat(merges.TooLarge, conversion.Skipped), c.opts.sortNotes(plan))
-	c.session.Result.EqualityPerQuery = max(c.session.Result.EqualityPerQuery, int(conversion.Waiting.Files))
-	c.session.Result.KeysPerQuery = max(c.session.Result.KeysPerQuery, conversion.Waiting.Keys)
+	c.committer.Result.EqualityPerQuery = max(c.committer.Result.EqualityPerQuery, int(conversion.Waiting.Files))
+	c.committer.Result.KeysPerQuery = max(c.committer.Result.KeysPerQuery, conversion.Waiting.Keys)
 	return len(plan.Groups)+merges.Files()+len(plan.Unused)+len(conversion.Deletes)+len(plan.Malformed) > 0
 }

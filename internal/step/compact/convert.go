@@ -55,9 +55,9 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 	if !c.opts.ManifestsOnly {
 		unusable, err := engine.FindUnusable(ctx, tbl, planned.Files)
 		if err != nil {
-			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", c.session.Name(), err)
+			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", c.committer.Name(), err)
 		}
-		c.Tally.Skip(SkipReasons(c.session.Name(), unusable)...)
+		c.Tally.Skip(SkipReasons(c.committer.Name(), unusable)...)
 		w.covered.Advance(tbl)
 		w.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool {
 			return !slices.ContainsFunc(unusable, func(s engine.SkippedFile) bool { return s.File.FilePath() == f.Data.FilePath() })
@@ -80,7 +80,7 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 func (w *conversionRounds) run(ctx context.Context) error {
 	c := w.compaction
 	w.finished = !c.opts.Plan.ConvertDeletes || c.plan.Live.EqualityFiles == 0
-	err := c.session.Run(ctx, commit.ClaimCommit, w)
+	err := c.committer.Run(ctx, commit.ClaimCommit, w)
 	w.base = nil
 	w.plan = nil
 	w.inputs = nil
@@ -94,11 +94,11 @@ func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 	}
 
 	c := w.compaction
-	if w.base, err = c.session.Reload(ctx); err != nil {
+	if w.base, err = c.committer.Reload(ctx); err != nil {
 		return false, err
 	}
 	if w.plan, err = tableplan.Replan(ctx, w.base, c.plan); err != nil {
-		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		return false, fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	if w.plan.Snapshot == nil || w.plan.Live.EqualityFiles == 0 {
 		return false, nil
@@ -120,19 +120,19 @@ func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit
 	r.Table = w.base
 	conversion, err := c.rewriter.ConvertDeletes(ctx, w.base, r.Files, w.inputs)
 	if err != nil {
-		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.committer.Name(), err)
 	}
 	if err := r.CheckNotExpired(ctx, slices.Concat(conversion.Failed, errorsOf(conversion.Skipped))...); err != nil {
 		return nil, err
 	}
 	w.covered.Exclude(conversion.Unread)
-	w.skipped = append(w.skipped, SkipReasons(c.session.Name(), conversion.Skipped)...)
+	w.skipped = append(w.skipped, SkipReasons(c.committer.Name(), conversion.Skipped)...)
 	for _, err := range conversion.Failed {
 		c.Tally.fail(planner.Skip{Subject: "conversion of equality deletes", Reason: err.Error()}, err)
 	}
 
 	// Catching up with other writers now leaves little to do under the claim.
-	tbl, err := c.session.Reload(ctx)
+	tbl, err := c.committer.Reload(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (w *conversionCommit) Committed(snapshotID int64) {
 	w.round.Result.SnapshotID = &snapshotID
 	for _, df := range removed {
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
-			c.session.Result.DeletesConverted++
+			c.committer.Result.DeletesConverted++
 		}
 	}
 	var added []iceberg.DataFile
@@ -205,7 +205,7 @@ func (w *conversionCommit) Committed(snapshotID int64) {
 		added = append(added, a.File)
 	}
 	c.Tally.commitDeletes(w.head, removed, added)
-	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", len(removed)).Int("files_out", len(w.changes.Add)).Msg("equality deletes converted")
 }
 

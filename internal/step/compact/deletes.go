@@ -32,13 +32,13 @@ func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	}
 
 	c := w.compaction
-	tbl, err := c.session.Reload(ctx)
+	tbl, err := c.committer.Reload(ctx)
 	if err != nil {
 		return false, err
 	}
 	plan, err := tableplan.Replan(ctx, tbl, c.plan)
 	if err != nil {
-		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		return false, fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	return planner.NewMerges(tbl, plan, nil).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
 }
@@ -47,7 +47,7 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 	c, tbl := w.compaction, r.Table
 	plan, err := tableplan.Replan(ctx, tbl, c.plan)
 	if err != nil {
-		return nil, fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("plan %s under the claim: %w", c.committer.Name(), err)
 	}
 	if r.Number == 1 {
 		c.adopt(tbl, plan)
@@ -56,12 +56,12 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 	// The engine reads the new files back.
 	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, planner.NewMerges(tbl, plan, nil))
 	if err != nil {
-		return nil, fmt.Errorf("change delete files of %s: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("change delete files of %s: %w", c.committer.Name(), err)
 	}
 	if err := r.CheckNotExpired(ctx, errorsOf(change.Skipped)...); err != nil {
 		return nil, err
 	}
-	w.skipped = SkipReasons(c.session.Name(), change.Skipped)
+	w.skipped = SkipReasons(c.committer.Name(), change.Skipped)
 	if w.finished = change.Empty() && len(plan.Malformed) == 0; w.finished {
 		return nil, nil
 	}
@@ -111,7 +111,7 @@ func (w *deleteCommit) Committed(snapshotID int64) {
 	removed := slices.Concat(w.change.Unused, w.change.Merged)
 	w.round.Result.SnapshotID = &snapshotID
 	c.Tally.commitDeletes(w.head, removed, w.change.Added)
-	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", len(removed)).Int("files_out", len(w.change.Added)).Msg("delete files committed")
 }
 

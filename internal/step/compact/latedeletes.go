@@ -28,7 +28,7 @@ func (c *Compaction) uncheckedDeletes(head *planner.Plan) check.LostDeleteOption
 // rejectLostDeletes returns ErrBroken if the planned snapshot has a lost delete, whether or not there is work.
 func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) error {
 	// The search may have to read the cold manifests. Unless lost deletes are expected, it waits for the next full plan.
-	if s := c.plan.Snapshot; s == nil || s.IsPartial() && !c.session.Config().StaleWriters {
+	if s := c.plan.Snapshot; s == nil || s.IsPartial() && !c.committer.Config().StaleWriters {
 		return nil
 	}
 	err := check.RejectLostDeletes(ctx, tbl, c.uncheckedDeletes(c.plan))
@@ -84,7 +84,7 @@ func (l *lateDeleteCommit) plan(ctx context.Context, tbl *table.Table) (err erro
 		w.plan.Loader.Watch(r.Outputs)
 	}
 	if l.head, err = tableplan.Refresh(ctx, tbl, w.plan); err != nil {
-		return fmt.Errorf("plan %s on its new head: %w", c.session.Name(), err)
+		return fmt.Errorf("plan %s on its new head: %w", c.committer.Name(), err)
 	}
 	lost, err := check.FindLostDeletes(ctx, tbl, c.uncheckedDeletes(l.head))
 	if err != nil {
@@ -136,7 +136,7 @@ func (l *lateDeleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.T
 
 func (l *lateDeleteCommit) Committed(snapshotID int64) {
 	l.round.Result.SnapshotID = &snapshotID
-	rep := &l.rewrite.compaction.session.Result
+	rep := &l.rewrite.compaction.committer.Result
 	rep.Notes = append(rep.Notes, fmt.Sprintf("%s deleted rows from files that round %d had replaced; round %d deleted them from the new files",
 		textfmt.Count(len(l.writes), "commit"), l.rewrite.round.Number, l.round.Number))
 }

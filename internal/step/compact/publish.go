@@ -31,7 +31,7 @@ func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner
 		for c.batches = tableplan.NewBatches(o, c.opts.TempDir); c.batches.More(); {
 			plan, err := c.batches.Next(ctx, base)
 			if err != nil {
-				yield(Batch{}, fmt.Errorf("plan %s: %w", c.session.Name(), err))
+				yield(Batch{}, fmt.Errorf("plan %s: %w", c.committer.Name(), err))
 				return
 			}
 			if c.plan = plan; !yield(Batch{Plan: plan, IsLast: !c.batches.More()}, nil) {
@@ -64,7 +64,7 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 	// Manifests that are read now need not be read again under the claim.
 	head, err := tableplan.Refresh(ctx, current, c.plan)
 	if err != nil {
-		return fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		return fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	if c.Tally.Commits() == 0 {
 		c.Tally.setTableSize(head.Live)
@@ -74,7 +74,7 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 		return ErrAlreadyPublished
 	}
 
-	return c.session.RunOnce(ctx, commit.ClaimCommit, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	return c.committer.RunOnce(ctx, commit.ClaimCommit, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 		r.UseEarlierFiles(outputSizes(results), plannedAt)
 		checked, err := checkRewrite(ctx, c, base, r, slices.Clone(results))
 		return publishedCommit{rewriteCommit: checked, submitted: results}, err
@@ -89,7 +89,7 @@ func (c *Compaction) PublishDeletes(ctx context.Context) error {
 	}
 
 	const note = "equality deletes were not converted, because groups are left; publish their results, or run compactor compact"
-	if rep := &c.session.Result; c.opts.Plan.ConvertDeletes && c.plan.Live.EqualityFiles > 0 && !slices.Contains(rep.Notes, note) {
+	if rep := &c.committer.Result; c.opts.Plan.ConvertDeletes && c.plan.Live.EqualityFiles > 0 && !slices.Contains(rep.Notes, note) {
 		rep.Notes = append(rep.Notes, note)
 	}
 	return nil

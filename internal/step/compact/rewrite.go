@@ -36,9 +36,9 @@ type rewriteRounds struct {
 func (w *rewriteRounds) run(ctx context.Context) error {
 	c := w.compaction
 	if c.opts.ClaimOnlyCommits {
-		return c.session.Run(ctx, commit.ClaimCommit, w)
+		return c.committer.Run(ctx, commit.ClaimCommit, w)
 	}
-	return c.session.Run(ctx, commit.ClaimWork, w)
+	return c.committer.Run(ctx, commit.ClaimWork, w)
 }
 
 // Pending also requeues groups and reads a large table's new manifests, including those of the previous round, so
@@ -56,12 +56,12 @@ func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 		return len(c.plan.Groups) > 0, nil
 	}
 
-	tbl, err := c.session.Reload(ctx)
+	tbl, err := c.committer.Reload(ctx)
 	if err != nil {
 		return false, err
 	}
 	if err := c.plan.Loader.Prefetch(ctx, tbl); err != nil {
-		return false, fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		return false, fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	return true, nil
 }
@@ -75,7 +75,7 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 		}
 	}
 	if r.Table == nil {
-		if r.Table, err = c.session.Reload(ctx); err != nil {
+		if r.Table, err = c.committer.Reload(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -92,7 +92,7 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 	plan, err := planning(ctx, tbl, c.plan)
 	if err != nil {
-		return nil, fmt.Errorf("plan %s under the claim: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("plan %s under the claim: %w", c.committer.Name(), err)
 	}
 	if c.plan = plan; isFirst {
 		c.adopt(tbl, plan)
@@ -100,13 +100,13 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 
 	for len(c.plan.Groups) > 0 {
 		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)]
-		if c.session.IsOvertime() { // The group that was requeued last is the most likely to succeed.
+		if c.committer.IsOvertime() { // The group that was requeued last is the most likely to succeed.
 			groups = c.plan.Groups[len(c.plan.Groups)-1:]
 		}
 		started := time.Now()
 		results, err := w.rewrite(ctx, r, groups)
 		if err != nil {
-			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.session.Name(), err)
+			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.committer.Name(), err)
 		}
 		rewriteTime := time.Since(started)
 		if len(results) < len(groups) {
@@ -266,7 +266,7 @@ type rewriteCommit struct {
 func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commit.Round, results []engine.Result) (*rewriteCommit, error) {
 	rowCheck, err := c.rewriter.Check(ctx, tbl, c.plan, results)
 	if err != nil {
-		return nil, fmt.Errorf("check the outputs for %s: %w", c.session.Name(), err)
+		return nil, fmt.Errorf("check the outputs for %s: %w", c.committer.Name(), err)
 	}
 	return &rewriteCommit{compaction: c, round: r, plan: c.plan, results: results, rowCheck: rowCheck}, nil
 }
@@ -275,12 +275,12 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	c := w.compaction
 	head, err := tableplan.Refresh(ctx, tbl, w.plan)
 	if err != nil {
-		return fmt.Errorf("plan %s on its new head: %w", c.session.Name(), err)
+		return fmt.Errorf("plan %s on its new head: %w", c.committer.Name(), err)
 	}
 	w.dropIfFallingBehind(head)
 	started := time.Now()
 	if w.rowCheck, err = c.rewriter.Rebase(ctx, tbl, w.round.Files, head, w.rowCheck, w.results); err != nil {
-		return fmt.Errorf("rebase rewrite of %s: %w", c.session.Name(), err)
+		return fmt.Errorf("rebase rewrite of %s: %w", c.committer.Name(), err)
 	}
 	w.plan = head
 	w.lastRebase = time.Since(started)
@@ -293,7 +293,7 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 			valid = append(valid, r)
 			continue
 		}
-		c.session.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
+		c.committer.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
 		w.dropped = append(w.dropped, r)
 	}
 	if w.results = valid; len(valid) == 0 {
@@ -317,7 +317,7 @@ func (w *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
 		}
 	}
 
-	maxHold := w.compaction.session.Config().MaxHold
+	maxHold := w.compaction.committer.Config().MaxHold
 	if outlastedHold := maxHold > 0 && w.lastRebase > max(maxHold, commit.MinCommitHold); outlastedHold && 2*deletes > w.lastDeletes {
 		for _, r := range changed {
 			r.Err = errFallingBehind
@@ -349,7 +349,7 @@ func (w *rewriteCommit) Committed(snapshotID int64) {
 	c.plan = w.plan
 	c.Tally.commitGroups(w.plan, w.results)
 	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, nil)
-	c.session.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", rep.Change.FilesIn).Int("files_out", rep.Change.FilesOut).Msg("round committed")
 }
 

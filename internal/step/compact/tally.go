@@ -22,8 +22,8 @@ import (
 
 // Tally keeps the counts of a compaction's result up to date.
 type Tally struct {
-	session *commit.Session
-	rep     *result.Step
+	committer *commit.Committer
+	rep       *result.Step
 
 	// What the result held when the current batch was planned.
 	earlierGroups, earlierCommits int
@@ -51,7 +51,7 @@ func SkipReasons(name string, files []engine.SkippedFile) []planner.Skip {
 
 // failGroup records a group that could not be rewritten.
 func (t *Tally) failGroup(g planner.Group, err error) {
-	reason := check.Suggest(err, t.session.Name()).Error()
+	reason := check.Suggest(err, t.committer.Name()).Error()
 	t.fail(planner.Skip{Subject: "group " + g.ID, Reason: reason, Files: len(g.Files), Bytes: g.Bytes}, err)
 	t.Leave(g)
 }
@@ -136,9 +136,9 @@ func (t *Tally) addSortNote(note string) {
 // any group failed an integrity check it returns an error, and nothing may be committed.
 func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Result, integrityErr error) {
 	for _, r := range results {
-		log := t.session.Log.With().Str("group", r.Group.ID).Logger()
+		log := t.committer.Log.With().Str("group", r.Group.ID).Logger()
 		t.rep.KeptFiles = append(t.rep.KeptFiles, r.Orphans...)
-		for _, entry := range SkipReasons(t.session.Name(), r.Skipped) {
+		for _, entry := range SkipReasons(t.committer.Name(), r.Skipped) {
 			t.Skip(entry)
 			log.Warn().Str("subject", entry.Subject).Str("reason", entry.Reason).Int("files", entry.Files).Msg("files skipped")
 		}
@@ -153,7 +153,7 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 			t.failGroup(r.Group, r.Err)
 			log.Error().Err(r.Err).Msg("group was not rewritten")
 		case len(r.Skipped) == 0: // Otherwise, all of the group's files were reported above.
-			reason := check.Suggest(r.Err, t.session.Name()).Error()
+			reason := check.Suggest(r.Err, t.committer.Name()).Error()
 			t.Skip(planner.Skip{Subject: "group " + r.Group.ID, Reason: reason, Files: len(r.Group.Files), Bytes: r.Group.Bytes})
 			log.Warn().Err(r.Err).Msg("group was not rewritten")
 		}
@@ -205,7 +205,7 @@ func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataF
 
 // conclude sets the final status. noWork is the planner's explanation of an empty plan.
 func (t *Tally) conclude(noWork string) error {
-	s, rep := t.session, t.rep
+	s, rep := t.committer, t.rep
 	switch unfinished := len(rep.Failed) + len(rep.Skipped); {
 	case t.Commits()+unfinished == 0:
 		rep.Detail = noWork

@@ -32,7 +32,7 @@ type Options struct {
 // coordinator is the state of a process that plans or publishes.
 type coordinator struct {
 	opts       Options
-	session    *commit.Session
+	committer  *commit.Committer
 	compaction *compact.Compaction
 }
 
@@ -40,8 +40,8 @@ func newCoordinator(o Options, step string, tbl *table.Table) *coordinator {
 	o.Compact.Plan.Now = cmp.Or(o.Compact.Plan.Now, time.Now().UTC()) // Publishing must replan with the same time.
 	o.Compact.Distributed = true
 	o.Compact.ClaimOnlyCommits = true
-	s := commit.Begin(o.Commit, step, tbl)
-	return &coordinator{opts: o, session: s, compaction: compact.New(s, o.Rewriter, o.Compact)}
+	committer := commit.Begin(o.Commit, step, tbl)
+	return &coordinator{opts: o, committer: committer, compaction: compact.New(committer, o.Rewriter, o.Compact)}
 }
 
 // Tasks plans a table and returns one task per group. It writes a file list for each. The result lists

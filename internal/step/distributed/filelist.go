@@ -158,6 +158,6 @@ func (c *coordinator) removeFileLists(ctx context.Context, current *table.Table,
 		err = gc.DeleteUncommitted(ctx, current, paths)
 	}
 	if err != nil {
-		c.session.Log.Warn().Err(err).Msg("failed to delete the file lists of tasks; they remain until orphan removal")
+		c.committer.Log.Warn().Err(err).Msg("failed to delete the file lists of tasks; they remain until orphan removal")
 	}
 }

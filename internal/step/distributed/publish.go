@@ -45,9 +45,9 @@ func Publish(ctx context.Context, o Options, current *table.Table, results []Tas
 }
 
 func (c *coordinator) publish(ctx context.Context, current *table.Table, results []TaskResult) error {
-	s := c.session
+	committer := c.committer
 	if len(results) == 0 {
-		return s.Conclude(outcome.NothingToDo, result.NoResults)
+		return committer.Conclude(outcome.NothingToDo, result.NoResults)
 	}
 	origin := results[0].Task
 
@@ -70,7 +70,7 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		return err
 	}
 
-	s.Result.Groups = len(results)
+	committer.Result.Groups = len(results)
 	alreadyPublished := false
 	for batch, err := range c.compaction.Reproduce(ctx, base, origin.Plan) {
 		if err != nil {
@@ -84,7 +84,7 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 			err = c.leaveGroupsWithoutResult(ctx, current, batch.Plan, results)
 		}
 		if results = later; err == nil && len(loaded) > 0 && batch.Plan.IsBatch() {
-			current, err = s.Reload(ctx)
+			current, err = committer.Reload(ctx)
 		}
 		if err != nil {
 			return err
@@ -103,8 +103,8 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		}
 	}
 
-	if alreadyPublished && c.compaction.Tally.Commits()+len(s.Result.Failed)+len(s.Result.Skipped) == 0 {
-		return s.Conclude(outcome.NothingToDo, result.AlreadyPublished)
+	if alreadyPublished && c.compaction.Tally.Commits()+len(committer.Result.Failed)+len(committer.Result.Skipped) == 0 {
+		return committer.Conclude(outcome.NothingToDo, result.AlreadyPublished)
 	}
 	return c.compaction.Conclude()
 }
@@ -122,13 +122,13 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 	// A group that has lost files was committed by an earlier Publish, or can no longer be.
 	head, err := tableplan.Refresh(ctx, current, plan)
 	if err != nil {
-		return fmt.Errorf("plan %s: %w", c.session.Name(), err)
+		return fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	for _, g := range head.Groups {
 		if !hasResult[g.ID] && !g.IsRemainder {
 			c.compaction.Tally.Leave(g)
-			c.session.Result.Distribution.MissingResults++
-			c.session.Result.Groups++
+			c.committer.Result.Distribution.MissingResults++
+			c.committer.Result.Groups++
 		}
 	}
 	return nil

@@ -82,7 +82,7 @@ type shardProcess struct {
 // RunShard runs one shard. Shard 0 also plans and commits.
 func RunShard(ctx context.Context, o Options, tbl *table.Table, s Shard) (result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
-	c.session.Result.Distribution.ShardRun = s.Run
+	c.committer.Result.Distribution.ShardRun = s.Run
 	files := shardFiles{tbl, tbl.Location() + "/metadata/compactor-" + s.Run + "-"}
 	p := &shardProcess{coordinator: c, shard: s, files: files, isAbsent: make([]bool, s.Count)}
 	if s.Index == 0 {
@@ -98,7 +98,7 @@ func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	if p.round.Succeeded {
-		return c.session.Conclude(outcome.NothingToDo, result.AlreadyPublished)
+		return c.committer.Conclude(outcome.NothingToDo, result.AlreadyPublished)
 	}
 
 	err := c.compaction.RunOn(ctx, tbl, remoteWorkers{c, p})
@@ -106,7 +106,7 @@ func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	if err := p.files.write(ctx, roundName, shardRound{Ended: true, Succeeded: err == nil}); err != nil {
-		c.session.Log.Warn().Err(err).Msg("cannot tell the other shards to exit")
+		c.committer.Log.Warn().Err(err).Msg("cannot tell the other shards to exit")
 	}
 	return err
 }
@@ -149,7 +149,7 @@ func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, err
 	ownErr := p.work(ctx, func(r TaskResult) { results[0] = append(results[0], r) })
 	others.Wait()
 
-	rep := &p.coordinator.session.Result
+	rep := &p.coordinator.committer.Result
 	for i, err := range errs {
 		if err != nil {
 			p.isAbsent[i] = true
@@ -179,7 +179,7 @@ func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResul
 
 // work runs this shard's tasks of the round. A task that is interrupted has no result.
 func (p *shardProcess) work(ctx context.Context, done func(TaskResult)) error {
-	current, err := p.coordinator.session.Reload(ctx)
+	current, err := p.coordinator.committer.Reload(ctx)
 	if err != nil {
 		return err
 	}
@@ -193,11 +193,11 @@ func (p *shardProcess) work(ctx context.Context, done func(TaskResult)) error {
 
 // follow responds to rounds until shard 0 has ended or the deadline has passed.
 func (p *shardProcess) follow(ctx context.Context) error {
-	s := p.coordinator.session
+	committer := p.coordinator.committer
 	isNew := func(r shardRound) bool { return r.ID != "" && r.ID != p.round.ID }
 	for {
 		next, err := await(ctx, p.files, roundName, p.shard.Wait, func(r shardRound) bool {
-			return isNew(r) || r.Ended || s.Config().BeforeRound() != nil
+			return isNew(r) || r.Ended || committer.Config().BeforeRound() != nil
 		})
 		if err != nil {
 			return fmt.Errorf("wait for shard 0: %w", err)
@@ -207,7 +207,7 @@ func (p *shardProcess) follow(ctx context.Context) error {
 		}
 
 		p.round = next
-		s.Result.Groups += next.Total
+		committer.Result.Groups += next.Total
 		if err := p.respond(ctx); err != nil && !errors.Is(err, errRoundTimeout) {
 			return err
 		}
@@ -219,13 +219,13 @@ func (p *shardProcess) follow(ctx context.Context) error {
 		return err
 	}
 
-	switch d := s.Result.Distribution; {
+	switch d := committer.Result.Distribution; {
 	case d.ShardTasks == 0:
-		return s.Conclude(outcome.NothingToDo, result.NoTasks)
+		return committer.Conclude(outcome.NothingToDo, result.NoTasks)
 	case d.ShardFailures > 0:
-		return s.ConcludeWithError(result.ShardFinished, fmt.Errorf("%d of %s failed: %w", d.ShardFailures, textfmt.Count(d.ShardTasks, "group"), outcome.ErrPartial))
+		return committer.ConcludeWithError(result.ShardFinished, fmt.Errorf("%d of %s failed: %w", d.ShardFailures, textfmt.Count(d.ShardTasks, "group"), outcome.ErrPartial))
 	}
-	return s.Conclude(outcome.Done, result.ShardFinished)
+	return committer.Conclude(outcome.Done, result.ShardFinished)
 }
 
 // respond runs the tasks of a round and sends heartbeats. It stops if shard 0 has continued without this shard.
@@ -240,7 +240,7 @@ func (p *shardProcess) respond(ctx context.Context) error {
 		return p.work(limited, func(r TaskResult) { results <- r })
 	})
 
-	counts := &p.coordinator.session.Result.Distribution
+	counts := &p.coordinator.committer.Result.Distribution
 	heartbeats := time.Tick(p.shard.silence() / heartbeatsPerSilence)
 	p.status = shardStatus{Round: p.round.ID}
 	for !p.status.Done {

@@ -52,11 +52,11 @@ type Options struct {
 
 // expiration holds the state of one Run.
 type expiration struct {
-	session *commit.Session
-	opts    Options
-	rep     *result.Expire
-	cleanup *gc.Cleanup
-	usage   manifestUsage
+	committer *commit.Committer
+	opts      Options
+	rep       *result.Expire
+	cleanup   *gc.Cleanup
+	usage     manifestUsage
 
 	checkedSequence int64 // no commit up to it has a lost delete
 }
@@ -66,24 +66,24 @@ type expiration struct {
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	tbl = branchview.Main(tbl)
-	s := commit.Begin(cfg, result.StepExpire, tbl)
+	committer := commit.Begin(cfg, result.StepExpire, tbl)
 	details := &result.Expire{}
-	s.Result.Expire = details
-	s.Result.Limits.Deletes = o.Cleanup.Budget.Limit()
+	committer.Result.Expire = details
+	committer.Result.Limits.Deletes = o.Cleanup.Budget.Limit()
 	o.Cleanup.DryRun = o.DryRun
-	e := &expiration{session: s, opts: o, rep: details, cleanup: gc.NewCleanup(s.Ownership, o.Cleanup, s.Log), usage: manifestUsage{specs: map[int]bool{}}}
+	e := &expiration{committer: committer, opts: o, rep: details, cleanup: gc.NewCleanup(committer.Ownership, o.Cleanup, committer.Log), usage: manifestUsage{specs: map[int]bool{}}}
 
 	// Plan without the claim. If a concurrent expiration deletes a file that is being read, start over.
 	var base *table.Table
 	var plan expirationPlan
 	var predicted result.FileSweep
-	err := gc.ReadStable(ctx, s.Reload, tbl, func(version *table.Table) (err error) {
+	err := gc.ReadStable(ctx, committer.Reload, tbl, func(version *table.Table) (err error) {
 		base = version
 		plan, predicted, err = e.plan(ctx, base)
 		return err
 	})
 	if len(o.SnapshotIDs) > 0 && leavesGap(base.Metadata(), plan) {
-		s.Result.Notes = append(s.Result.Notes, "this leaves a gap in the history of main, after which the expiration of Iceberg Java 1.9 "+
+		committer.Result.Notes = append(committer.Result.Notes, "this leaves a gap in the history of main, after which the expiration of Iceberg Java 1.9 "+
 			"and earlier can delete live files; expire the older snapshots too")
 	}
 
@@ -93,15 +93,15 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	case e.hasWork(plan) && o.DryRun:
 		details.Files = predicted
 		details.Resumed = e.cleanup.Unfinished()
-		err = s.Conclude(outcome.Planned, result.ExpirationPlanned)
+		err = committer.Conclude(outcome.Planned, result.ExpirationPlanned)
 	case e.hasWork(plan):
 		err = e.execute(ctx, base, plan)
 	case details.Waiting > 0:
-		err = s.Conclude(outcome.NothingToDo, result.WaitingForBatch)
+		err = committer.Conclude(outcome.NothingToDo, result.WaitingForBatch)
 	case plan.skipReason != "" || len(plan.streams) > 0 || plan.kept != result.OldSnapshots{}:
-		err = s.Conclude(outcome.NothingToDo, result.NothingCanExpire)
+		err = committer.Conclude(outcome.NothingToDo, result.NothingCanExpire)
 	default:
-		err = s.Conclude(outcome.NothingToDo, result.NothingOldEnough)
+		err = committer.Conclude(outcome.NothingToDo, result.NothingOldEnough)
 	}
 
 	// Remove finished and abandoned work from the record, also after an error.
@@ -111,13 +111,13 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 
 	// Delete the due files of the trash. Orphan removal may be disabled, so expiration does it too.
 	if isHealthy := err == nil || outcome.LimitationOf(err) != ""; isHealthy && !o.KeepFiles && !o.SkipPurge {
-		purged, purgeErr := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
+		purged, purgeErr := gc.PurgeTrash(ctx, committer.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
 		details.Files.Trash.Purge = purged
-		s.Result.Status = purged.Status(s.Result.Status, o.DryRun)
+		committer.Result.Status = purged.Status(committer.Result.Status, o.DryRun)
 		err = cmp.Or(purgeErr, err)
 	}
-	s.Result.Notes = append(s.Result.Notes, e.cleanup.Notes()...)
-	rep, err := s.End(ctx, err)
+	committer.Result.Notes = append(committer.Result.Notes, e.cleanup.Notes()...)
+	rep, err := committer.End(ctx, err)
 
 	// A step that failed without committing expired nothing. If the outcome is unknown, the result
 	// keeps the plan, so that the operator can see what may have expired.
@@ -135,7 +135,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 // plan decides what expires, checks that this is safe, and predicts the files that are deleted. It only reads.
 // All checks precede the commit, because expiring snapshots cannot be undone.
 func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expirationPlan, files result.FileSweep, err error) {
-	s := e.session
+	committer := e.committer
 	isEstimate := e.opts.DryRun && e.opts.MetadataOnly
 	findsDeadFiles := !e.opts.KeepFiles && !isEstimate
 
@@ -143,7 +143,7 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		return plan, files, err
 	}
 	if plan.skipReason != "" && !e.opts.DryRun {
-		s.Log.Warn().Str("reason", plan.skipReason).Msg("expiration skipped")
+		committer.Log.Warn().Str("reason", plan.skipReason).Msg("expiration skipped")
 	}
 	commits := !plan.empty()
 
@@ -162,10 +162,10 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 	if findsDeadFiles {
 		err = e.cleanup.CheckOwnership(ctx, tbl, commits)
 	} else if commits {
-		err = s.Ownership.CheckCommit(ctx, tbl)
+		err = committer.Ownership.CheckCommit(ctx, tbl)
 	}
 	if err == nil && commits {
-		err = s.CheckCommittable(ctx, tbl)
+		err = committer.CheckCommittable(ctx, tbl)
 	}
 	if err == nil && !isEstimate {
 		err = check.RejectMissingFiles(ctx, tbl, plan.refs, e.opts.Cleanup.Memory)
@@ -197,12 +197,12 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		return plan, files, err
 	}
 	if files, err = e.cleanup.Predict(ctx, tbl, after, plan.snapshots); err != nil {
-		return plan, files, fmt.Errorf("find unreachable files of %s: %w", s.Name(), err)
+		return plan, files, fmt.Errorf("find unreachable files of %s: %w", committer.Name(), err)
 	}
 
 	// Keep the history while a remaining branch has invalid metadata, because a rollback may be its only fix.
 	for _, branch := range affectedBranches(tbl, plan) {
-		if err := s.CheckMetadata(ctx, branch, "", nil); err != nil {
+		if err := committer.CheckMetadata(ctx, branch, "", nil); err != nil {
 			return plan, files, err
 		}
 	}
@@ -240,7 +240,7 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 	// Ages are measured at the start of the step, unless that noticeably extends the retention period. The plan
 	// under the claim then selects the same snapshots, and the sweep can reuse what its prediction has read.
 	now := time.Now()
-	if started := e.session.Started(); e.opts.Cutoff.IsZero() && now.Sub(started) < e.opts.OlderThan/10 {
+	if started := e.committer.Started(); e.opts.Cutoff.IsZero() && now.Sub(started) < e.opts.OlderThan/10 {
 		now = started
 	}
 
@@ -250,7 +250,7 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 	case outcome.LimitationOf(err) != "":
 		return expirationPlan{}, err
 	case err != nil:
-		return expirationPlan{}, fmt.Errorf("plan expiration of %s: %w", e.session.Name(), err)
+		return expirationPlan{}, fmt.Errorf("plan expiration of %s: %w", e.committer.Name(), err)
 	case mayWait && !isBatchDue(meta, plan, e.opts, now):
 		e.rep.Waiting = len(plan.snapshots)
 		plan.snapshots = nil
@@ -258,7 +258,7 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 	case e.opts.CleanExpiredMetadata && plan.skipReason == "":
 		kept := history.Without(meta.Snapshots(), plan.ids())
 		if err := e.usage.add(ctx, tbl, kept); err != nil {
-			return expirationPlan{}, fmt.Errorf("find unused metadata of %s: %w", e.session.Name(), err)
+			return expirationPlan{}, fmt.Errorf("find unused metadata of %s: %w", e.committer.Name(), err)
 		}
 		plan.schemas, plan.specs = unusedMetadata(meta, kept, e.usage.specs, e.usage.hasDeletes)
 	}
@@ -268,11 +268,11 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 
 // execute commits a new version of plan, and deletes its files and those that earlier runs have left.
 func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
-	s := e.session
+	committer := e.committer
 	budget := e.opts.Cleanup.Budget
 	if budget.IsExhausted() && !e.opts.KeepFiles {
 		expirationPlan{}.addTo(e.rep, tbl)
-		return s.Conclude(outcome.Deferred, result.DeleteLimitReached)
+		return committer.Conclude(outcome.Deferred, result.DeleteLimitReached)
 	}
 
 	// With a delete limit, the previous cleanup finishes first. The record could otherwise grow without bound.
@@ -287,15 +287,15 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 		return e.sweep(ctx)
 	}
 
-	// Commit. The session acquires the claim and reloads the table. c then selects again and records the intent
-	// to delete, and the session sends the request and releases the claim.
+	// Commit. The committer acquires the claim and reloads the table. c then selects again and records the intent
+	// to delete, and the committer sends the request and releases the claim.
 	c := &expirationCommit{expiration: e}
-	err := s.RunOnce(ctx, commit.ClaimWork, c.prepare)
+	err := committer.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	if commit.IsUnsupportedUpdate(err) && len(c.plan.schemas)+len(c.plan.specs) > 0 {
 		// The catalog does not support removing schemas and specs. Retry without them.
 		e.opts.CleanExpiredMetadata = false
 		e.rep.MetadataErr = err
-		err = s.RunOnce(ctx, commit.ClaimWork, c.prepare)
+		err = committer.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	}
 
 	// If the outcome is unknown, the intent stays in the record, and the next run resolves it.
@@ -311,7 +311,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	if c.isCommitted {
 		ctx, cancel := store.CleanupContext(ctx)
 		defer cancel()
-		after, err := s.Reload(ctx)
+		after, err := committer.Reload(ctx)
 		if err == nil {
 			err = gc.CheckLostRefs(ctx, c.base, after)
 		}
@@ -325,19 +325,19 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 		e.cleanup.Confirm(ctx, after)
 	}
 
-	// Delete the released files, if there are any.
+	// Delete the unreachable files, if there are any.
 	switch {
 	case e.cleanup.IsPending():
 		return e.sweep(ctx)
 	case c.isCommitted && len(c.plan.snapshots) > 0:
 		e.rep.Files.LeftCode = result.LeftOnRequest
-		return s.Conclude(outcome.Done, result.Expired)
+		return committer.Conclude(outcome.Done, result.Expired)
 	case c.isCommitted:
-		return s.Conclude(outcome.Done, result.OnlyMetadataExpired)
+		return committer.Conclude(outcome.Done, result.OnlyMetadataExpired)
 	case e.rep.MetadataErr != nil:
-		return s.Conclude(outcome.NothingToDo, result.MetadataKept)
+		return committer.Conclude(outcome.NothingToDo, result.MetadataKept)
 	}
-	return s.Conclude(outcome.NothingToDo, result.ExpiredConcurrently)
+	return committer.Conclude(outcome.NothingToDo, result.ExpiredConcurrently)
 }
 
 // expirationCommit is the commit.Prepared of an expiration. It adds no file to the table, so it rebases by planning again.
@@ -381,7 +381,7 @@ func (*expirationCommit) Unused([]string) []string { return nil }
 
 // sweep deletes the files that only expired snapshots reference, and concludes the step.
 func (e *expiration) sweep(ctx context.Context) error {
-	s := e.session
+	committer := e.committer
 	files, err := e.cleanup.Sweep(ctx)
 	e.rep.Files = files
 	if err != nil {
@@ -389,18 +389,18 @@ func (e *expiration) sweep(ctx context.Context) error {
 	}
 
 	if files.LeftCode != 0 {
-		s.Log.Warn().Int("files", files.Left).Msg("some unreachable files were not deleted")
+		committer.Log.Warn().Int("files", files.Left).Msg("some unreachable files were not deleted")
 	}
 	if files.Outside > 0 {
-		s.Log.Warn().Int("files", files.Outside).Strs("paths", files.OutsidePaths).Msg("keeping files outside the table's directories")
+		committer.Log.Warn().Int("files", files.Outside).Strs("paths", files.OutsidePaths).Msg("keeping files outside the table's directories")
 	}
-	return s.Conclude(outcome.Done, result.Expired)
+	return committer.Conclude(outcome.Done, result.Expired)
 }
 
 // concludePartly ends a step whose snapshots have expired, but whose files remain because of err.
 func (e *expiration) concludePartly(code result.Code, err error) error {
-	e.session.Result.Detail = err.Error()
-	return e.session.ConcludeWithError(code, outcome.WithClass(outcome.ErrPartial, nil, err))
+	e.committer.Result.Detail = err.Error()
+	return e.committer.ConcludeWithError(code, outcome.WithClass(outcome.ErrPartial, nil, err))
 }
 
 func (e *expiration) hasWork(plan expirationPlan) bool {

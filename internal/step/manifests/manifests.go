@@ -35,9 +35,9 @@ type Options struct {
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.TargetSize = cmp.Or(o.TargetSize, DefaultTargetSize)
 	o.Memory = cmp.Or(o.Memory, 1<<30)
-	s := commit.Begin(cfg, result.StepManifests, tbl)
-	s.Result.Manifests = &result.Manifests{}
-	rep, err := s.End(ctx, run(ctx, s, tbl, o))
+	committer := commit.Begin(cfg, result.StepManifests, tbl)
+	committer.Result.Manifests = &result.Manifests{}
+	rep, err := committer.End(ctx, run(ctx, committer, tbl, o))
 
 	// The counts come from the plan. Except in a dry run, they apply only if it was committed.
 	if commits, _ := rep.Committed(); commits == 0 && rep.Status != outcome.Planned {
@@ -49,41 +49,41 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return rep, err
 }
 
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) error {
 	planned, err := newPlan(ctx, tbl, o, nil)
 	if err != nil {
 		return err
 	}
-	planned.addTo(&s.Result)
+	planned.addTo(&committer.Result)
 	if len(planned.groups) == 0 {
-		return s.Conclude(outcome.NothingToDo, planned.emptyCode)
+		return committer.Conclude(outcome.NothingToDo, planned.emptyCode)
 	}
 
-	if err := s.CheckWritable(ctx, tbl); err != nil {
+	if err := committer.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
-	if err := s.CheckMetadata(ctx, tbl, o.Where, o.Cold.Without(planned.inputs())); err != nil {
+	if err := committer.CheckMetadata(ctx, tbl, o.Where, o.Cold.Without(planned.inputs())); err != nil {
 		return err
 	}
 	if o.DryRun {
-		return s.Conclude(outcome.Planned, result.MergePlanned)
+		return committer.Conclude(outcome.Planned, result.MergePlanned)
 	}
 
 	// Plan again under the claim, and commit that plan.
-	w := &rounds{session: s, opts: o, budget: math.Inf(1)}
-	if maxHold := s.Config().MaxHold; maxHold > 0 {
+	w := &rounds{committer: committer, opts: o, budget: math.Inf(1)}
+	if maxHold := committer.Config().MaxHold; maxHold > 0 {
 		w.budget = assumedMergeCostPerSecond * maxHold.Seconds()
 	}
 
 	// Every run makes the first commit, however little time or rounds it has.
-	if err := s.RunOnce(ctx, commit.ClaimWork, w.Prepare); err != nil || s.IsConcluded() {
+	if err := committer.RunOnce(ctx, commit.ClaimWork, w.Prepare); err != nil || committer.IsConcluded() {
 		return err
 	}
-	if err := s.Run(ctx, commit.ClaimWork, w); err != nil {
+	if err := committer.Run(ctx, commit.ClaimWork, w); err != nil {
 		return err
 	}
 	if len(w.pending) > 0 {
-		s.Result.Limits.Rounds = s.Config().MaxRounds
+		committer.Result.Limits.Rounds = committer.Config().MaxRounds
 	}
-	return s.Conclude(outcome.Done, result.Merged)
+	return committer.Conclude(outcome.Done, result.Merged)
 }

@@ -25,8 +25,8 @@ const (
 
 // rounds is the commit.Work that merges manifests in rounds of about MaxHold each.
 type rounds struct {
-	session *commit.Session
-	opts    Options
+	committer *commit.Committer
+	opts      Options
 
 	budget float64 // total mergeCost of the next round
 	// pending holds the paths that the next round may merge, and is nil before the first commit. Later
@@ -44,12 +44,12 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 	}
 	isFirst := w.pending == nil
 	if isFirst {
-		planned.addTo(&w.session.Result)
+		planned.addTo(&w.committer.Result)
 	}
 	switch {
 	case len(planned.groups) > 0:
 	case isFirst:
-		return nil, w.session.Conclude(outcome.NothingToDo, planned.emptyCode)
+		return nil, w.committer.Conclude(outcome.NothingToDo, planned.emptyCode)
 	default:
 		clear(w.pending)
 		return nil, nil
@@ -61,7 +61,7 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 		err = merged.run(ctx, planned)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("rewrite manifests of %s: %w", w.session.Name(), err)
+		return nil, fmt.Errorf("rewrite manifests of %s: %w", w.committer.Name(), err)
 	}
 	return &mergeCommit{rounds: w, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
 }
@@ -89,7 +89,7 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 	c.round.Result.SnapshotID = &snapshotID
 
 	// Add the round to the report, and leave the rest to the next round.
-	counts := w.session.Result.Manifests
+	counts := w.committer.Result.Manifests
 	if w.created == nil { // Replace the estimates.
 		w.created = make(map[string]int64)
 		counts.Rewritten = 0
@@ -105,7 +105,7 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 			counts.Rewritten++
 		}
 		if c.plan.malformed[path] != "" {
-			w.session.Result.ManifestsRepaired++
+			w.committer.Result.ManifestsRepaired++
 		}
 	}
 
@@ -119,7 +119,7 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 	counts.After = c.plan.total - len(c.merged.replaced) + len(c.merged.written)
 	w.pending = c.rest
 
-	if maxHold := w.session.Config().MaxHold; maxHold > 0 {
+	if maxHold := w.committer.Config().MaxHold; maxHold > 0 {
 		w.budget = max(w.budget, minRoundCost) * min(maxRoundGrowth, holdShare*maxHold.Seconds()/c.round.Elapsed().Seconds())
 	}
 }

@@ -28,25 +28,25 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	head := tbl.CurrentSnapshot()
 	tbl = branchview.Main(tbl)
-	s := commit.Begin(cfg, result.StepOrphans, tbl)
-	s.Result.Orphans = &result.Orphans{Roots: []string{}, DryRun: o.DryRun}
+	committer := commit.Begin(cfg, result.StepOrphans, tbl)
+	committer.Result.Orphans = &result.Orphans{Roots: []string{}, DryRun: o.DryRun}
 
 	// The trash and the orphans are independent, so a problem with one does not stop the work on the other.
-	purged, purgeErr := gc.PurgeTrash(ctx, s.Ownership, tbl, gc.PurgeOptions{
+	purged, purgeErr := gc.PurgeTrash(ctx, committer.Ownership, tbl, gc.PurgeOptions{
 		DeleteOptions: o.DeleteOptions, All: o.EmptyTrash, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly,
 	})
-	err := explainUnlistable(search(ctx, s, tbl, head, o))
+	err := explainUnlistable(search(ctx, committer, tbl, head, o))
 	if purgeErr != nil && (err == nil || outcome.LimitationOf(err) != "") {
 		err = purgeErr
 	}
-	s.Result.Orphans.Trash.Purge = purged
-	s.Result.Status = purged.Status(s.Result.Status, o.DryRun)
-	return s.End(ctx, err)
+	committer.Result.Orphans.Trash.Purge = purged
+	committer.Result.Status = purged.Status(committer.Result.Status, o.DryRun)
+	return committer.End(ctx, err)
 }
 
 // search finds the orphans and, except in a dry run, deletes them. head is as for gc.Orphans.Measure.
-func search(ctx context.Context, s *commit.Session, tbl *table.Table, head *table.Snapshot, o gc.OrphanOptions) (err error) {
-	plan := gc.NewOrphans(s.Ownership, o, s.Log)
+func search(ctx context.Context, committer *commit.Committer, tbl *table.Table, head *table.Snapshot, o gc.OrphanOptions) (err error) {
+	plan := gc.NewOrphans(committer.Ownership, o, committer.Log)
 	if o.Measure {
 		err = plan.Measure(ctx, tbl, head)
 	} else {
@@ -54,51 +54,51 @@ func search(ctx context.Context, s *commit.Session, tbl *table.Table, head *tabl
 	}
 	if err == nil {
 		plan.AbortUploads()
-		err = remove(ctx, s, plan, o)
+		err = remove(ctx, committer, plan, o)
 	}
-	*s.Result.Orphans = plan.Counts()
-	s.Result.Notes = append(s.Result.Notes, plan.Notes()...)
+	*committer.Result.Orphans = plan.Counts()
+	committer.Result.Notes = append(committer.Result.Notes, plan.Notes()...)
 	return err
 }
 
 // remove deletes the orphans of plan or, in a dry run, lists them.
-func remove(ctx context.Context, s *commit.Session, plan *gc.Orphans, o gc.OrphanOptions) error {
+func remove(ctx context.Context, committer *commit.Committer, plan *gc.Orphans, o gc.OrphanOptions) error {
 	switch {
 	case plan.Remaining() == 0:
-		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
+		return committer.Conclude(outcome.NothingToDo, result.NoOrphans)
 	case o.DryRun:
 		plan.List()
-		s.Result.Limits.Deletes = o.Budget.Limit()
-		return s.Conclude(outcome.Planned, result.OrphansPlanned)
+		committer.Result.Limits.Deletes = o.Budget.Limit()
+		return committer.Conclude(outcome.Planned, result.OrphansPlanned)
 	}
 
 	// Delete orphans until none remain, a round fails, or a round or delete limit is reached.
-	err := s.Run(ctx, commit.ClaimWork, &rounds{session: s, plan: plan, budget: o.Budget})
+	err := committer.Run(ctx, commit.ClaimWork, &rounds{committer: committer, plan: plan, budget: o.Budget})
 	plan.Close(ctx)
 	if err != nil {
 		return err
 	}
 
-	s.Result.Limits.Rounds = s.Config().MaxRounds
+	committer.Result.Limits.Rounds = committer.Config().MaxRounds
 	if o.Budget.IsExhausted() {
-		s.Result.Limits.Deletes = o.Budget.Limit()
+		committer.Result.Limits.Deletes = o.Budget.Limit()
 	}
 	switch {
 	case plan.Counts().Failed > 0:
-		return s.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
+		return committer.ConcludeWithError(result.OrphansDeleted, outcome.ErrPartial)
 	case plan.Counts().Found == 0: // All have turned out to be archived or gone.
-		return s.Conclude(outcome.NothingToDo, result.NoOrphans)
-	case len(s.Result.Rounds) == 0:
-		return s.Conclude(outcome.Deferred, result.OrphansDeleted)
+		return committer.Conclude(outcome.NothingToDo, result.NoOrphans)
+	case len(committer.Result.Rounds) == 0:
+		return committer.Conclude(outcome.Deferred, result.OrphansDeleted)
 	}
-	return s.Conclude(outcome.Done, result.OrphansDeleted)
+	return committer.Conclude(outcome.Done, result.OrphansDeleted)
 }
 
 // rounds is the commit.Work that deletes orphans under the claim.
 type rounds struct {
-	session *commit.Session
-	plan    *gc.Orphans
-	budget  *gc.Budget
+	committer *commit.Committer
+	plan      *gc.Orphans
+	budget    *gc.Budget
 }
 
 // Pending copies the next orphans to the trash while the claim is free.
@@ -124,7 +124,7 @@ func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared,
 		}
 
 		// Assume that the next batch takes as long as this batch.
-		if maxHold := w.session.Config().MaxHold; maxHold > 0 && r.Elapsed()+time.Since(started) > maxHold {
+		if maxHold := w.committer.Config().MaxHold; maxHold > 0 && r.Elapsed()+time.Since(started) > maxHold {
 			break
 		}
 	}
@@ -138,7 +138,7 @@ func (w *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
 }
 
 func (w *rounds) report(failures []store.DeleteFailure) {
-	rep := &w.session.Result
+	rep := &w.committer.Result
 	for _, f := range failures[:min(len(failures), maxFailuresShown-len(rep.Failed))] {
 		rep.Failed = append(rep.Failed, planner.Skip{Subject: f.Path, Reason: f.Err.Error(), Files: 1})
 	}

@@ -18,16 +18,16 @@ import (
 // DiscardCommits moves the named metadata files of failed commits to the trash for a week. The files that
 // only those commits reference become orphans. It commits nothing. Of o, only DryRun applies.
 func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, names []string, o Options) (result.Step, error) {
-	s := commit.Begin(cfg, result.StepRepair, tbl)
-	paths, err := s.Ownership.FindDiscardable(ctx, tbl, names)
+	committer := commit.Begin(cfg, result.StepRepair, tbl)
+	paths, err := committer.Ownership.FindDiscardable(ctx, tbl, names)
 	if err != nil {
-		return s.End(ctx, err)
+		return committer.End(ctx, err)
 	}
 
 	// Under the claim, no writer that uses it is between storing its metadata file and updating the catalog.
 	discard := func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 		if r.Table.MetadataLocation() != tbl.MetadataLocation() {
-			return nil, fmt.Errorf("%s has a new commit, so nothing was discarded; maintenance can continue without this command: %w", s.Name(), outcome.ErrSkipped)
+			return nil, fmt.Errorf("%s has a new commit, so nothing was discarded; maintenance can continue without this command: %w", committer.Name(), outcome.ErrSkipped)
 		}
 		return nil, r.Guard(ctx, func(ctx context.Context, deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -43,9 +43,9 @@ func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, na
 		})
 	}
 	if !o.DryRun {
-		if err := s.RunOnce(ctx, commit.ClaimWork, discard); err != nil {
-			return s.End(ctx, err)
+		if err := committer.RunOnce(ctx, commit.ClaimWork, discard); err != nil {
+			return committer.End(ctx, err)
 		}
 	}
-	return s.End(ctx, conclude(s, result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}, Discarded: paths}, o))
+	return committer.End(ctx, conclude(committer, result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}, Discarded: paths}, o))
 }

@@ -27,16 +27,16 @@ import (
 // expiration is the second commit of a repair, which expires the broken history and deletes no files. It is planned
 // together with the first commit, because files that were put back are in danger until it has succeeded.
 type expiration struct {
-	session *commit.Session
-	opts    Options
+	committer *commit.Committer
+	opts      Options
 
 	// isRequested means that the operator has asked for it, or that an earlier repair has left it unfinished.
 	isRequested bool
 	surveyed    check.Report
 }
 
-func newExpiration(s *commit.Session, o Options) *expiration {
-	return &expiration{session: s, opts: o, isRequested: o.Drops.ExpireBroken}
+func newExpiration(committer *commit.Committer, o Options) *expiration {
+	return &expiration{committer: committer, opts: o, isRequested: o.Drops.ExpireBroken}
 }
 
 // adopt returns the findings without that of an unfinished repair, which the expiration then finishes.
@@ -161,13 +161,13 @@ func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update 
 		err = update(records.Open(files, tbl.Location(), records.Repair))
 	}
 	if err != nil {
-		e.session.Log.Warn().Err(err).Msg("cannot update the record of the repair")
+		e.committer.Log.Warn().Err(err).Msg("cannot update the record of the repair")
 	}
 }
 
 // run follows the first commit, which rep describes, and adds its result to rep. A dry run only adds the plan.
 func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
-	s, pending := e.session, rep
+	s, pending := e.committer, rep
 	if !e.opts.DryRun {
 		pending = &result.Repair{}
 	}

@@ -45,17 +45,17 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 // Run checks the branch that tbl presents without the claim. Under the claim, it plans again on the
 // latest snapshot and confirms that the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
-	s := commit.Begin(cfg, result.StepRepair, tbl)
-	e := newExpiration(s, o)
-	p, err := run(ctx, s, tbl, e, o)
+	committer := commit.Begin(cfg, result.StepRepair, tbl)
+	e := newExpiration(committer, o)
+	p, err := run(ctx, committer, tbl, e, o)
 	if err != nil {
-		return s.End(ctx, err)
+		return committer.End(ctx, err)
 	}
-	return finish(ctx, s, p.Repair, e, o)
+	return finish(ctx, committer, p.Repair, e, o)
 }
 
 // finish runs the expiration if it follows the first commit, which rep describes, and ends the step.
-func finish(ctx context.Context, s *commit.Session, rep result.Repair, e *expiration, o Options) (result.Step, error) {
+func finish(ctx context.Context, committer *commit.Committer, rep result.Repair, e *expiration, o Options) (result.Step, error) {
 	var failure error
 	if e.follows(&rep) {
 		failure = e.run(ctx, &rep)
@@ -69,25 +69,25 @@ func finish(ctx context.Context, s *commit.Session, rep result.Repair, e *expira
 	}
 
 	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
-	remaining := conclude(s, rep, o)
-	step, failure := s.End(ctx, failure)
+	remaining := conclude(committer, rep, o)
+	step, failure := committer.End(ctx, failure)
 	return step, cmp.Or(failure, remaining)
 }
 
 // examine checks the branch, and returns a planner for the findings and the table's latest version.
-func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) (*planner, *table.Table, error) {
-	checkOptions := o.checkOptions(s.ReloadMain)
+func examine(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) (*planner, *table.Table, error) {
+	checkOptions := o.checkOptions(committer.ReloadMain)
 	checkOptions.Ref = branchview.Name(tbl)
 	checkOptions.ForRepair = true
 	checkOptions.FindIntact = true
-	checkOptions.CanRepoint = s.Config().Catalog.IsMetastore()
+	checkOptions.CanRepoint = committer.Config().Catalog.IsMetastore()
 	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
 	if err != nil {
-		return nil, nil, fmt.Errorf("check %s: %w", s.Name(), err)
+		return nil, nil, fmt.Errorf("check %s: %w", committer.Name(), err)
 	}
 
 	// The check may have taken long enough for its snapshot to expire.
-	if tbl, err = s.Reload(ctx); err != nil {
+	if tbl, err = committer.Reload(ctx); err != nil {
 		return nil, nil, err
 	}
 	files, err := tableio.Open(ctx, tbl)
@@ -99,12 +99,12 @@ func examine(ctx context.Context, s *commit.Session, tbl *table.Table, o Options
 
 // run restores missing files and then fixes the rest. It returns the plan that was committed, or that there
 // was no reason to commit.
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration, o Options) (*plan, error) {
+func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) (*plan, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return nil, err
 	}
-	restored, surveyed, err := restoreAll(ctx, s, files, o)
+	restored, surveyed, err := restoreAll(ctx, committer, files, o)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration
 		o.Drops = Drops{}
 		e.isRequested = false
 	}
-	planner, tbl, err := examine(ctx, s, tbl, o)
+	planner, tbl, err := examine(ctx, committer, tbl, o)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration
 	if isHidden {
 		e.isRequested = false
 		p.Notes = append(p.Notes, "the files that the missing manifests list are checked once those are restored")
-	} else if p, err = commitFixes(ctx, s, planner, tbl, o); err != nil {
+	} else if p, err = commitFixes(ctx, committer, planner, tbl, o); err != nil {
 		return nil, err
 	}
 	if ignoresFlags {
@@ -147,9 +147,9 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration
 }
 
 // commitFixes plans the fixes of the metadata and, except in a dry run, commits them.
-func commitFixes(ctx context.Context, s *commit.Session, planner *planner, tbl *table.Table, o Options) (_ *plan, err error) {
-	c := &repairCommit{session: s, planner: planner}
-	s.Result.Repair = &c.planner.Unchanged("").Repair // A step that fails reports no fixes.
+func commitFixes(ctx context.Context, committer *commit.Committer, planner *planner, tbl *table.Table, o Options) (_ *plan, err error) {
+	c := &repairCommit{committer: committer, planner: planner}
+	committer.Result.Repair = &c.planner.Unchanged("").Repair // A step that fails reports no fixes.
 	if c.plan, err = c.planner.Plan(ctx, tbl); err != nil {
 		return nil, err
 	}
@@ -157,19 +157,19 @@ func commitFixes(ctx context.Context, s *commit.Session, planner *planner, tbl *
 		return c.plan, context.Cause(ctx)
 	}
 
-	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
+	if err := committer.CheckWritable(ctx, tbl); err != nil || o.DryRun {
 		return c.plan, err
 	}
 	planner.expiration.record(ctx, tbl, &c.plan.Repair)
-	err = s.RunOnce(ctx, commit.ClaimWork, c.prepare)
+	err = committer.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	return c.plan, err
 }
 
 // conclude reports the plan, and returns the error for the problems that it leaves.
-func conclude(s *commit.Session, rep result.Repair, o Options) error {
+func conclude(committer *commit.Committer, rep result.Repair, o Options) error {
 	rep.DryRun = o.DryRun
 	rep.ReadData = o.ReadData
-	s.Result.Repair = &rep
+	committer.Result.Repair = &rep
 
 	remaining := remainingError(&rep)
 	status := outcome.Skipped
@@ -183,7 +183,7 @@ func conclude(s *commit.Session, rep result.Repair, o Options) error {
 	case remaining == nil:
 		status = outcome.NothingToDo
 	}
-	return cmp.Or(s.Conclude(status, result.RepairFinished), remaining)
+	return cmp.Or(committer.Conclude(status, result.RepairFinished), remaining)
 }
 
 // remainingError returns the error for the problems that a repair leaves, or nil.
@@ -202,10 +202,10 @@ func remainingError(rep *result.Repair) error {
 
 // repairCommit is the commit.Prepared of a repair.
 type repairCommit struct {
-	session *commit.Session
-	round   *commit.Round
-	planner *planner
-	plan    *plan
+	committer *commit.Committer
+	round     *commit.Round
+	planner   *planner
+	plan      *plan
 }
 
 func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
@@ -254,7 +254,7 @@ func (c *repairCommit) Expectations() (all []commit.Expectation) {
 // Stage writes the plan's files and reads them back.
 func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged table.TableCommit, _ commit.Change, err error) {
 	if file := history.NearestStatistics(tbl.Metadata(), history.Head(tbl)); file != nil && slices.Contains(c.plan.Statistics, file.StatisticsPath) {
-		c.session.StopInheritingStatistics()
+		c.committer.StopInheritingStatistics()
 	}
 	staged, err = c.plan.Stage(ctx, c.round.Files, time.Now(), c.round.Summary())
 	return staged, change{Change: c.round.NewSnapshot(), plan: c.plan}, err

@@ -19,18 +19,18 @@ import (
 // current metadata file may be missing or corrupt. No file is written or deleted. Of o.Drops, only
 // IgnoreVersions applies.
 func Repoint(ctx context.Context, cfg commit.Config, cat commit.Repointer, target *table.Table, o Options) (result.Step, error) {
-	s := commit.Begin(cfg, result.StepRepair, target)
-	report, err := repoint(ctx, s, cat, target, o)
+	committer := commit.Begin(cfg, result.StepRepair, target)
+	report, err := repoint(ctx, committer, cat, target, o)
 	if err != nil {
-		return s.End(ctx, err)
+		return committer.End(ctx, err)
 	}
 
-	err = conclude(s, report, o)
-	rep, _ := s.End(ctx, nil)
+	err = conclude(committer, report, o)
+	rep, _ := committer.End(ctx, nil)
 	return rep, err
 }
 
-func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, target *table.Table, o Options) (report result.Repair, _ error) {
+func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repointer, target *table.Table, o Options) (report result.Repair, _ error) {
 	from, err := cat.MetadataLocation(ctx, target.Identifier())
 	if err != nil {
 		return report, err
@@ -63,16 +63,16 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
 	if lost == nil {
-		err = compareVersions(ctx, s, target, &report)
+		err = compareVersions(ctx, committer, target, &report)
 	} else {
-		err = describeLoss(s, target, lost.Findings[0], &report)
+		err = describeLoss(committer, target, lost.Findings[0], &report)
 	}
 	if err != nil {
 		return report, err
 	}
 
 	// A successor of the newest usable version is a failed commit, which can be discarded once the table loads.
-	err = s.CheckRepointable(ctx, target)
+	err = committer.CheckRepointable(ctx, target)
 	isNewest := lost != nil && slices.Contains(lost.Findings[0].Candidates, target.MetadataLocation())
 	if isNewest && outcome.LimitationOf(err) == outcome.LimitationUnregisteredCommit {
 		err = nil
@@ -80,11 +80,11 @@ func repoint(ctx context.Context, s *commit.Session, cat commit.Repointer, targe
 	if err != nil || o.DryRun {
 		return report, err
 	}
-	return report, s.Repoint(ctx, cat, from, target)
+	return report, committer.Repoint(ctx, cat, from, target)
 }
 
 // describeLoss confirms that target is next to the lost metadata file, and reports what is given up.
-func describeLoss(s *commit.Session, target *table.Table, lost check.Finding, report *result.Repair) error {
+func describeLoss(committer *commit.Committer, target *table.Table, lost check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {
 		return fmt.Errorf("%s must differ from %s only in the file name, including the scheme, or it may belong to another table: %w", to, from, outcome.ErrSkipped)
@@ -95,15 +95,15 @@ func describeLoss(s *commit.Session, target *table.Table, lost check.Finding, re
 	if len(lost.Candidates) > 0 && !slices.Contains(lost.Candidates, to) {
 		report.Notes = append(report.Notes, "the commit of this version may have failed; the newest usable version is "+strings.Join(lost.Candidates, " or "))
 	}
-	if !s.Config().Catalog.IsMetastore() {
+	if !committer.Config().Catalog.IsMetastore() {
 		report.Notes = append(report.Notes, "the table is dropped without purging and registered again, so grants on it may have to be renewed")
 	}
 	return nil
 }
 
 // compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
-func compareVersions(ctx context.Context, s *commit.Session, target *table.Table, report *result.Repair) error {
-	current, err := s.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
+func compareVersions(ctx context.Context, committer *commit.Committer, target *table.Table, report *result.Repair) error {
+	current, err := committer.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
 	if err != nil {
 		return fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)
 	}

@@ -22,27 +22,27 @@ import (
 const maxRestorePasses = 3
 
 // survey looks for missing and unreadable files in all snapshots of the table.
-func survey(ctx context.Context, s *commit.Session, o Options) (check.Report, error) {
-	tbl, err := s.ReloadMain(ctx)
+func survey(ctx context.Context, committer *commit.Committer, o Options) (check.Report, error) {
+	tbl, err := committer.ReloadMain(ctx)
 	if err != nil {
 		return check.Report{}, err
 	}
-	checkOptions := o.checkOptions(s.ReloadMain)
+	checkOptions := o.checkOptions(committer.ReloadMain)
 	checkOptions.AllSnapshots = true
 	checkOptions.OnlyFiles = true
 	checkOptions.ReadData = 0
 	checked, err := check.Table(ctx, tbl, checkOptions)
 	if err != nil {
-		return checked, fmt.Errorf("check the snapshots of %s: %w", s.Name(), err)
+		return checked, fmt.Errorf("check the snapshots of %s: %w", committer.Name(), err)
 	}
 	return checked, nil
 }
 
 // restoreAll restores the missing files of all snapshots that have an exact copy. It returns the fixes, and a survey of
 // the resulting table. A dry run only returns them, and cannot see what the missing manifests list.
-func restoreAll(ctx context.Context, s *commit.Session, files *store.FS, o Options) (fixes []result.Problem, _ check.Report, _ error) {
+func restoreAll(ctx context.Context, committer *commit.Committer, files *store.FS, o Options) (fixes []result.Problem, _ check.Report, _ error) {
 	for pass := 1; ; pass++ {
-		surveyed, err := survey(ctx, s, o)
+		surveyed, err := survey(ctx, committer, o)
 		if err != nil || pass > maxRestorePasses {
 			return fixes, surveyed, err
 		}
@@ -57,7 +57,7 @@ func restoreAll(ctx context.Context, s *commit.Session, files *store.FS, o Optio
 			return fixes, surveyed, nil
 		}
 
-		if err := recordImports(ctx, files, s.Name(), missing); err != nil {
+		if err := recordImports(ctx, files, committer.Name(), missing); err != nil {
 			return nil, surveyed, err
 		}
 		if err := restore(ctx, missing); err != nil {

@@ -19,13 +19,13 @@ import (
 // RollBack moves the branch that tbl presents to one of its ancestors. The later snapshots stay in the
 // table, and none of its files is written or deleted. Of o.Drops, only IgnoreVersions and ExpireBroken apply.
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
-	s := commit.Begin(cfg, result.StepRepair, tbl)
+	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
-	e := newExpiration(s, o)
-	if err := r.run(ctx, s, tbl, e, o); err != nil {
-		return s.End(ctx, err)
+	e := newExpiration(committer, o)
+	if err := r.run(ctx, committer, tbl, e, o); err != nil {
+		return committer.End(ctx, err)
 	}
-	return finish(ctx, s, r.report, e, o)
+	return finish(ctx, committer, r.report, e, o)
 }
 
 // rollback is the commit.Prepared and the commit.Change of a rollback.
@@ -34,7 +34,7 @@ type rollback struct {
 	report result.Repair
 }
 
-func (r *rollback) run(ctx context.Context, s *commit.Session, tbl *table.Table, e *expiration, o Options) error {
+func (r *rollback) run(ctx context.Context, s *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
 	if err := r.Rebase(ctx, tbl); err != nil {
 		return err
 	}

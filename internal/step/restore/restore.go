@@ -44,27 +44,27 @@ type Options struct {
 
 // Run restores the selected files. Without a selection, it only lists the trash.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
-	s := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
-	s.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
+	committer := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
+	committer.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
 
 	files, err := tableio.Open(catalog.WithLocations(ctx, o.Locations), tbl)
 	if err != nil {
-		return s.End(ctx, err)
+		return committer.End(ctx, err)
 	}
-	r := &restoration{session: s, trash: trash.New(files, tbl), opts: o, rep: s.Result.Restore, runs: map[string]result.TrashRun{}}
+	r := &restoration{committer: committer, trash: trash.New(files, tbl), opts: o, rep: committer.Result.Restore, runs: map[string]result.TrashRun{}}
 	if err := r.run(ctx); err != nil {
-		return s.End(ctx, err)
+		return committer.End(ctx, err)
 	}
-	return s.End(ctx, r.conclude())
+	return committer.End(ctx, r.conclude())
 }
 
 // restoration is the progress of Run.
 type restoration struct {
-	session *commit.Session
-	trash   *trash.Trash
-	opts    Options
-	rep     *result.Restore
-	runs    map[string]result.TrashRun // every selected run, even if all of its files are in place
+	committer *commit.Committer
+	trash     *trash.Trash
+	opts      Options
+	rep       *result.Restore
+	runs      map[string]result.TrashRun // every selected run, even if all of its files are in place
 }
 
 func (r *restoration) isListing() bool { return r.opts.Run == "" && !r.opts.AllRuns }
@@ -154,12 +154,12 @@ func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) 
 
 func (r *restoration) fail(subject string, err error) {
 	if r.rep.Failed++; r.rep.Failed <= maxFailuresShown {
-		r.session.Result.Failed = append(r.session.Result.Failed, planner.Skip{Subject: subject, Reason: err.Error(), Files: 1})
+		r.committer.Result.Failed = append(r.committer.Result.Failed, planner.Skip{Subject: subject, Reason: err.Error(), Files: 1})
 	}
 }
 
 func (r *restoration) conclude() error {
-	s, rep := r.session, r.rep
+	s, rep := r.committer, r.rep
 	if r.opts.Run != "" && len(r.runs) == 0 && rep.Failed == 0 {
 		return outcome.Usagef("the trash has no run %q; list its runs with compactor restore %s", r.opts.Run, textfmt.ShellQuote(s.Name()))
 	}

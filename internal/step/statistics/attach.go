@@ -19,8 +19,8 @@ import (
 
 // attachment commits computed statistics. It is its own commit.Prepared.
 type attachment struct {
-	session *commit.Session
-	plan    *plan
+	committer *commit.Committer
+	plan      *plan
 
 	file          stats.File
 	partitionFile *stats.PartitionFile // nil if there are no partition statistics to write
@@ -31,33 +31,33 @@ type attachment struct {
 // commit commits column and partition statistics together. If the catalog does not support partition
 // statistics, it commits the column statistics alone.
 func (a *attachment) commit(ctx context.Context) error {
-	s := a.session
-	err := s.RunOnce(ctx, commit.ClaimWork, a.write)
+	committer := a.committer
+	err := committer.RunOnce(ctx, commit.ClaimWork, a.write)
 	if a.partitionFile != nil && commit.IsUnsupportedUpdate(err) {
-		if a.dropPartitionFile("catalog", err); s.IsConcluded() {
+		if a.dropPartitionFile("catalog", err); committer.IsConcluded() {
 			return nil
 		}
-		err = s.RunOnce(ctx, commit.ClaimWork, a.write)
+		err = committer.RunOnce(ctx, commit.ClaimWork, a.write)
 	}
-	if err == nil && !s.IsConcluded() {
+	if err == nil && !committer.IsConcluded() {
 		err = a.verifyStored(ctx)
 	}
-	if err != nil || s.IsConcluded() {
+	if err != nil || committer.IsConcluded() {
 		return err
 	}
-	return s.Conclude(outcome.Done, result.StatisticsStored)
+	return committer.Conclude(outcome.Done, result.StatisticsStored)
 }
 
 // dropPartitionFile gives up the partition statistics. If they were the only work, it concludes the step.
 func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
-	rep := a.session.Result.Statistics
+	rep := a.committer.Result.Statistics
 	a.partitionFile = nil
 	rep.Partitions = 0
 	rep.PartitionPath = ""
 	rep.RejectedBy = rejectedBy
 	rep.RejectionError = err
 	if !a.plan.needsColumns {
-		_ = a.session.Conclude(outcome.NothingToDo, result.PartitionStatisticsRejected)
+		_ = a.committer.Conclude(outcome.NothingToDo, result.PartitionStatisticsRejected)
 	}
 }
 
@@ -65,7 +65,7 @@ func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
 func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	id := a.plan.snapshotID
 	if r.Table.SnapshotByID(id) == nil {
-		return nil, a.session.Conclude(outcome.Deferred, result.ExpiredWhileComputing)
+		return nil, a.committer.Conclude(outcome.Deferred, result.ExpiredWhileComputing)
 	}
 	storage, err := r.Files.Open(ctx, r.Table)
 	if err != nil {
@@ -84,7 +84,7 @@ func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepare
 		a.partitionFile.StatisticsPath = a.writtenPath
 		switch {
 		case errors.Is(err, fs.ErrPermission): // Some buckets restrict file names.
-			if a.dropPartitionFile("object store", err); a.session.IsConcluded() {
+			if a.dropPartitionFile("object store", err); a.committer.IsConcluded() {
 				return nil, nil
 			}
 		case err != nil:
@@ -133,7 +133,7 @@ func (a *attachment) Stage(_ context.Context, tbl *table.Table) (table.TableComm
 }
 
 func (a *attachment) Committed(int64) {
-	rep := a.session.Result.Statistics
+	rep := a.committer.Result.Statistics
 	rep.AttachedTo = a.file.SnapshotID
 	reportColumns(rep, a.plan.fields, a.file.StatisticsFile)
 	if a.partitionFile != nil {
@@ -150,7 +150,7 @@ func (*attachment) Unused(superseded []string) []string { return superseded }
 // The commit response is not enough. For a snapshot that already has statistics, Lakekeeper 0.13.3
 // responds with the new file but keeps the old file in its database.
 func (a *attachment) verifyStored(ctx context.Context) error {
-	s, id := a.session, a.file.SnapshotID
+	s, id := a.committer, a.file.SnapshotID
 	tbl, err := s.Reload(ctx)
 	if err == nil && a.hasReplacedFile(tbl) {
 		if err := a.removeThenSet(ctx); err != nil {
@@ -197,11 +197,11 @@ func (a *attachment) removeThenSet(ctx context.Context) error {
 		{a.hasReplacedFile, table.NewRemoveStatisticsUpdate(id), removeChange{snapshotID: id, path: a.replacedPath}},
 		{hasNone, table.NewSetStatisticsUpdate(a.file.StatisticsFile), setChange{a.file.StatisticsPath}},
 	} {
-		err := a.session.RunOnce(ctx, commit.ClaimWork, func(_ context.Context, r *commit.Round) (commit.Prepared, error) {
+		err := a.committer.RunOnce(ctx, commit.ClaimWork, func(_ context.Context, r *commit.Round) (commit.Prepared, error) {
 			if !u.isNeeded(r.Table) {
 				return nil, nil
 			}
-			r.UseEarlierFiles(map[string]int64{a.file.StatisticsPath: a.file.FileSizeInBytes}, a.session.Started())
+			r.UseEarlierFiles(map[string]int64{a.file.StatisticsPath: a.file.FileSizeInBytes}, a.committer.Started())
 			return u, nil
 		})
 		if err != nil {

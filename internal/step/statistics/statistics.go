@@ -32,37 +32,37 @@ type Options struct {
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.Memory = cmp.Or(o.Memory, 1<<30)
 	tbl = branchview.Main(tbl)
-	s := commit.Begin(cfg, result.StepStatistics, tbl)
-	s.Result.Statistics = &result.Statistics{Columns: []result.StatisticsColumn{}}
-	return s.End(ctx, run(ctx, s, tbl, o))
+	committer := commit.Begin(cfg, result.StepStatistics, tbl)
+	committer.Result.Statistics = &result.Statistics{Columns: []result.StatisticsColumn{}}
+	return committer.End(ctx, run(ctx, committer, tbl, o))
 }
 
-func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) error {
+func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) error {
 	if tbl.CurrentSnapshot() == nil {
-		return s.Conclude(outcome.NothingToDo, result.NoSnapshot)
+		return committer.Conclude(outcome.NothingToDo, result.NoSnapshot)
 	}
 	p, err := newPlan(tbl, o)
 	if err != nil {
 		return err
 	}
 
-	rep := s.Result.Statistics
+	rep := committer.Result.Statistics
 	rep.Snapshot = p.snapshotID
 	rep.Selected = len(p.fields)
 	switch {
 	case len(p.fields) == 0 && !p.needsPartitions:
-		return s.Conclude(outcome.NothingToDo, result.NoCountableColumns)
+		return committer.Conclude(outcome.NothingToDo, result.NoCountableColumns)
 	case !p.needsColumns && !p.needsPartitions:
-		return s.Conclude(outcome.NothingToDo, result.StatisticsCurrent)
+		return committer.Conclude(outcome.NothingToDo, result.StatisticsCurrent)
 	}
 
-	if err := s.CheckWritable(ctx, tbl); err != nil {
+	if err := committer.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
-	if err := s.CheckMetadata(ctx, tbl, "", nil); err != nil {
+	if err := committer.CheckMetadata(ctx, tbl, "", nil); err != nil {
 		return err
 	}
-	if err := p.selectFiles(ctx, tbl, s.Log); err != nil {
+	if err := p.selectFiles(ctx, tbl, committer.Log); err != nil {
 		return err
 	}
 	if p.isReused {
@@ -71,30 +71,30 @@ func run(ctx context.Context, s *commit.Session, tbl *table.Table, o Options) er
 	if o.DryRun {
 		rep.Planned = result.StatisticsPlan{Reuse: p.isReused && !p.readsFiles, Read: p.readsFiles, Files: len(p.files), CountPartitions: p.needsPartitions}
 		reportColumns(rep, p.fields, p.existing.StatisticsFile)
-		return s.Conclude(outcome.Planned, result.StatisticsPlanned)
+		return committer.Conclude(outcome.Planned, result.StatisticsPlanned)
 	}
 
 	// Read the files without the claim.
-	a := &attachment{session: s, plan: p, file: p.existing}
+	a := &attachment{committer: committer, plan: p, file: p.existing}
 	if p.readsFiles {
 		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, Progress: o.Progress})
 		if errors.Is(err, datafile.ErrUnsupported) {
 			err = outcome.WithClass(outcome.ErrSkipped, nil, err)
 		}
 		if err != nil {
-			return fmt.Errorf("count distinct values of %s: %w", s.Name(), err)
+			return fmt.Errorf("count distinct values of %s: %w", committer.Name(), err)
 		}
 
 		rep.Files = counts.Files
 		rep.ChunksDecoded = counts.ChunksDecoded
-		if a.file, err = stats.NewFile(*tbl.CurrentSnapshot(), columns, stats.CreatedByPrefix+" "+s.Config().Version); err != nil {
+		if a.file, err = stats.NewFile(*tbl.CurrentSnapshot(), columns, stats.CreatedByPrefix+" "+committer.Config().Version); err != nil {
 			return err
 		}
 	}
 
 	if p.needsPartitions {
 		if a.partitionFile, err = stats.NewPartitionFile(ctx, tbl); err != nil {
-			return fmt.Errorf("count partitions of %s: %w", s.Name(), err)
+			return fmt.Errorf("count partitions of %s: %w", committer.Name(), err)
 		}
 	}
 	return a.commit(ctx)

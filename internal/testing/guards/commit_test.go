@@ -81,7 +81,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a step ignores a stale load",
-		file:        "internal/commit/session.go",
+		file:        "internal/commit/committer.go",
 		snippet:     "!loaded.precedes(s.newest) {",
 		replacement: "true {",
 		test:        "TestResolve_StaleLoad",
@@ -140,7 +140,7 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a reload that finds another table leaves the outcome unknown",
-		file:        "internal/commit/session.go",
+		file:        "internal/commit/committer.go",
 		snippet:     "if err := s.identity.Verify(tbl); err != nil {",
 		replacement: "if err := s.identity.Verify(tbl); false {",
 		test:        "TestResolve_TableReplaced",

@@ -81,7 +81,7 @@ var expireGuards = []guard{
 	{
 		name:        "a resumed cleanup leaves the files that a later expiration has kept",
 		file:        "internal/gc/sweep.go",
-		snippet:     "case s.unreleased.contains(p), ",
+		snippet:     "case s.atBoundary.contains(p), ",
 		replacement: "case ",
 		test:        "TestCleanup_LeavesKeptFiles",
 	},

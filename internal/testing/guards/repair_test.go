@@ -196,8 +196,8 @@ var repairGuards = []guard{
 	{
 		name:        "main is not compacted while a branch awaits publishing",
 		file:        "internal/commit/transaction.go",
-		snippet:     "t.session.checkPublished(t.base); err != nil",
-		replacement: "t.session.checkPublished(t.base); false",
+		snippet:     "t.committer.checkPublished(t.base); err != nil",
+		replacement: "t.committer.checkPublished(t.base); false",
 		test:        "TestUnpublishedBranch_StopsARunningRewrite",
 		pkg:         "internal/runner",
 	},

@@ -155,7 +155,7 @@ func Run(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	}
 
 	var raw *runner.Report
-	doc, err := session.Job{
+	doc, err := session.Command{
 		Options: session.Options{Catalog: session.CatalogOfColdFront, Implied: settings},
 		Run: func(s *session.Session) (maintenance.Report, error) {
 			tables := maintenance.Tables{Names: []table.Identifier{resolveView(c.Context, s, ident)}}

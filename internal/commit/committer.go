@@ -46,7 +46,7 @@ type Config struct {
 	Version string  // of compactor, for snapshot summaries
 	RunID   string  // identifies this run's commits; must be unique
 	Log     zerolog.Logger
-	Memory  int64 // bytes for Session.CheckMetadata; 0 means a default
+	Memory  int64 // bytes for Committer.CheckMetadata; 0 means a default
 
 	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
 	// validation, as ColdFront's do. See Rewrite.
@@ -55,9 +55,9 @@ type Config struct {
 	AwaitsPublishing bool
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
-	MaxRounds int           // of Session.Run; 0 means no limit
-	// BeforeRound, if not nil, is called before each round of Session.Run. An error ends the step; but see
-	// Session.IsOvertime.
+	MaxRounds int           // of Committer.Run; 0 means no limit
+	// BeforeRound, if not nil, is called before each round of Committer.Run. An error ends the step; but see
+	// Committer.IsOvertime.
 	BeforeRound func() error
 
 	MaxAttempts    int           // without progress; 0 means 100
@@ -67,8 +67,8 @@ type Config struct {
 	Ownership ownership.Options // its catalog and log are those above
 }
 
-// Session is one step's access to one branch of a table. It is not safe for concurrent use.
-type Session struct {
+// Committer is one step's access to one branch of a table. It is not safe for concurrent use.
+type Committer struct {
 	// Result collects the rounds. The step adds its own counts.
 	Result    result.Step
 	Ownership *ownership.Checker
@@ -89,68 +89,68 @@ type Session struct {
 }
 
 // Begin starts the named step on the branch that tbl presents. The caller must call End.
-func Begin(cfg Config, step string, tbl *table.Table) *Session {
+func Begin(cfg Config, step string, tbl *table.Table) *Committer {
 	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
 	cfg.Ownership.Catalog, cfg.Ownership.Log = cfg.Catalog, cfg.Log
 
-	s := &Session{
+	c := &Committer{
 		Result: result.Step{Step: step, Branch: branchview.Label(tbl), SnapshotBefore: history.Head(tbl), SnapshotAfter: history.Head(tbl)},
 		Log:    cfg.Log.With().Str("table", tablename.Of(tbl)).Logger(),
 		cfg:    cfg, tbl: tbl, identity: catalog.IdentityOf(tbl), started: time.Now(),
 		newest:  newVersion(tbl.Metadata(), tbl.MetadataLocation()),
 		retries: retryBudget{maxAttempts: cmp.Or(cfg.MaxAttempts, defaultMaxAttempts), timeout: cmp.Or(cfg.RetryTimeout, DefaultRetryTimeout)},
 	}
-	s.Ownership = ownership.NewChecker(cfg.Ownership, s.Reload)
-	return s
+	c.Ownership = ownership.NewChecker(cfg.Ownership, c.Reload)
+	return c
 }
 
 // Config returns the configuration.
-func (s *Session) Config() Config { return s.cfg }
+func (c *Committer) Config() Config { return c.cfg }
 
 // Name returns the table's name as on the command line.
-func (s *Session) Name() string { return tablename.Of(s.tbl) }
+func (c *Committer) Name() string { return tablename.Of(c.tbl) }
 
 // Started returns when the step began.
-func (s *Session) Started() time.Time { return s.started }
+func (c *Committer) Started() time.Time { return c.started }
 
 // Conclude records how the step ends. It always returns nil, for use in return statements.
-func (s *Session) Conclude(status outcome.Status, code result.Code) error {
-	s.Result.Status = status
-	s.Result.Code = code
+func (c *Committer) Conclude(status outcome.Status, code result.Code) error {
+	c.Result.Status = status
+	c.Result.Code = code
 	return nil
 }
 
 // ConcludeWithError records that code explains err, which determines the status. It returns err.
-func (s *Session) ConcludeWithError(code result.Code, err error) error {
-	s.Result.Code = code
-	s.conclusion = err
+func (c *Committer) ConcludeWithError(code result.Code, err error) error {
+	c.Result.Code = code
+	c.conclusion = err
 	return err
 }
 
 // IsConcluded reports whether Conclude was called.
-func (s *Session) IsConcluded() bool { return s.Result.Status != "" }
+func (c *Committer) IsConcluded() bool { return c.Result.Status != "" }
 
 // End completes and returns the result. If ctx has ended, it classifies err as ErrStopped.
-func (s *Session) End(ctx context.Context, err error) (result.Step, error) {
-	if err != nil && !errors.Is(err, s.conclusion) {
-		s.Result.Code = result.Interrupted
+func (c *Committer) End(ctx context.Context, err error) (result.Step, error) {
+	if err != nil && !errors.Is(err, c.conclusion) {
+		c.Result.Code = result.Interrupted
 	}
 	if err != nil && ctx.Err() != nil && !outcome.IsTerminal(err) {
 		err = outcome.WithClass(outcome.ErrStopped, context.Cause(ctx), err)
 	}
 	if err != nil {
-		s.Result.Status = outcome.Of(err).Status
+		c.Result.Status = outcome.Of(err).Status
 	}
 
-	s.Result.Notes = append(s.Result.Notes, s.Ownership.Notes()...)
-	s.Result.Duration = result.Seconds(time.Since(s.started))
-	return s.Result, err
+	c.Result.Notes = append(c.Result.Notes, c.Ownership.Notes()...)
+	c.Result.Duration = result.Seconds(time.Since(c.started))
+	return c.Result, err
 }
 
 // Reload loads the table's current metadata, as a view of the step's branch. The error wraps ErrSkipped
 // if the branch is gone or another table has taken the name.
-func (s *Session) Reload(ctx context.Context) (*table.Table, error) {
-	tbl, err := s.load(ctx)
+func (c *Committer) Reload(ctx context.Context) (*table.Table, error) {
+	tbl, err := c.load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -161,8 +161,8 @@ func (s *Session) Reload(ctx context.Context) (*table.Table, error) {
 }
 
 // ReloadMain is like Reload for main, whatever the step's branch is.
-func (s *Session) ReloadMain(ctx context.Context) (*table.Table, error) {
-	tbl, err := s.load(ctx)
+func (c *Committer) ReloadMain(ctx context.Context) (*table.Table, error) {
+	tbl, err := c.load(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -173,24 +173,24 @@ func (s *Session) ReloadMain(ctx context.Context) (*table.Table, error) {
 //
 // A catalog may serve reads from a replica that lags. load never returns a version that is older than one that the
 // step has loaded or committed, so a difference between two loads is always a later commit.
-func (s *Session) load(ctx context.Context) (*table.Table, error) {
-	deadline := time.Now().Add(s.cfg.ResolveTimeout)
+func (c *Committer) load(ctx context.Context) (*table.Table, error) {
+	deadline := time.Now().Add(c.cfg.ResolveTimeout)
 	for delay := minReloadBackoff; ; delay = min(2*delay, maxReloadBackoff) {
-		tbl, err := s.cfg.Catalog.LoadTable(ctx, s.tbl.Identifier())
+		tbl, err := c.cfg.Catalog.LoadTable(ctx, c.tbl.Identifier())
 		if err != nil {
-			return nil, fmt.Errorf("reload %s: %w", s.Name(), err)
+			return nil, fmt.Errorf("reload %s: %w", c.Name(), err)
 		}
-		if err := s.identity.Verify(tbl); err != nil {
-			return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", s.Name(), err, outcome.ErrSkipped)
+		if err := c.identity.Verify(tbl); err != nil {
+			return nil, fmt.Errorf("%s was dropped or renamed during the run: %w: %w", c.Name(), err, outcome.ErrSkipped)
 		}
 
-		if loaded := newVersion(tbl.Metadata(), tbl.MetadataLocation()); !loaded.precedes(s.newest) {
-			s.newest = loaded
-			s.tbl = branchview.Table(tbl, s.Result.Branch)
-			return s.tbl, nil
+		if loaded := newVersion(tbl.Metadata(), tbl.MetadataLocation()); !loaded.precedes(c.newest) {
+			c.newest = loaded
+			c.tbl = branchview.Table(tbl, c.Result.Branch)
+			return c.tbl, nil
 		}
 		if time.Now().After(deadline) || backoff.Wait(ctx, delay) != nil {
-			return nil, fmt.Errorf("reload %s: %w", s.Name(), errStaleLoad)
+			return nil, fmt.Errorf("reload %s: %w", c.Name(), errStaleLoad)
 		}
 	}
 }

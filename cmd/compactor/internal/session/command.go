@@ -18,8 +18,8 @@ import (
 	"compactor/pkg/maintenance"
 )
 
-// Job is a command that changes tables.
-type Job struct {
+// Command is a command that changes tables.
+type Command struct {
 	Options   Options
 	NoMetrics bool
 	// Validate, if not nil, checks the configuration before anything is opened.
@@ -28,17 +28,17 @@ type Job struct {
 	Run func(*Session) (maintenance.Report, error)
 }
 
-// Execute opens a session, runs the job, and publishes its metrics. The document is nil if no table was selected.
-func (j Job) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
-	j.Options.HasBudget = true
-	s, err := Open(c, env, j.Options)
+// Execute opens a session, runs the command, and publishes its metrics. The document is nil if no table was selected.
+func (cmd Command) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
+	cmd.Options.HasBudget = true
+	s, err := Open(c, env, cmd.Options)
 	if err == nil {
 		defer s.Close()
-		err = j.connectAndRun(c.Context, s)
+		err = cmd.connectAndRun(c.Context, s)
 	}
 	rep := FullReport[runner.Report](s)
 
-	if !cmdline.Bool(c, "dry-run") && !j.NoMetrics {
+	if !cmdline.Bool(c, "dry-run") && !cmd.NoMetrics {
 		raw := cmp.Or(rep, runner.NewReport(time.Now(), outcome.WithCancelCause(c.Context, err)))
 		PublishMetrics(c.Context, c, env, s, func(ctx context.Context, to metrics.Target) error { return metrics.Publish(ctx, to, raw.Run, raw.Gone) })
 	}
@@ -48,10 +48,10 @@ func (j Job) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, error) 
 	return cmdline.NewDocument(rep, func(w io.Writer) error { return report.Write(w, rep.Run, cmdline.ReportOptions(c, env)) }), err
 }
 
-func (j Job) connectAndRun(ctx context.Context, s *Session) error {
+func (cmd Command) connectAndRun(ctx context.Context, s *Session) error {
 	defer s.Runner.Progress.Close()
-	if j.Validate != nil {
-		if err := j.Validate(s.Config); err != nil {
+	if cmd.Validate != nil {
+		if err := cmd.Validate(s.Config); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (j Job) connectAndRun(ctx context.Context, s *Session) error {
 	if !s.Runner.DryRun {
 		s.LogIfClaimUnconfigured()
 	}
-	_, err := j.Run(s)
+	_, err := cmd.Run(s)
 	return err
 }
 
