@@ -49,18 +49,17 @@ linters:
           allow: [
             compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/config,
             compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg, compactor/internal/inspect,
-            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
-            compactor/internal/parquet, compactor/internal/planner, compactor/internal/progress,
-            compactor/internal/redact, compactor/internal/report, compactor/internal/result, compactor/internal/runner,
-            compactor/internal/spark, compactor/internal/step, compactor/internal/store, compactor/internal/tablename,
-            compactor/internal/textfmt, compactor/internal/version, compactor/pkg/claim]
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
+            compactor/internal/planner, compactor/internal/redact, compactor/internal/report, compactor/internal/result,
+            compactor/internal/runner, compactor/internal/spark, compactor/internal/step, compactor/internal/store,
+            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         rewrite:
           files: ["**/pkg/rewrite/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
-            compactor/internal/planner, compactor/internal/store, compactor/internal/tableio]
+            compactor/internal/planner, compactor/internal/store]
           deny: *module
         runner:
           # It knows steps only through an interface.
@@ -68,62 +67,56 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/commit, compactor/internal/config, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parallel, compactor/internal/parquet/rowsort, compactor/internal/planner,
-            compactor/internal/progress, compactor/internal/records, compactor/internal/report,
-            compactor/internal/result, compactor/internal/store, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/version, compactor/pkg/claim]
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/parquet/rowsort, compactor/internal/planner, compactor/internal/report,
+            compactor/internal/result, compactor/internal/store, compactor/internal/tablename, compactor/internal/version,
+            compactor/pkg/claim]
           deny: *module
         report:
-          files: ["**/internal/{report,metrics}/**", "!$test"]
+          files: ["**/internal/report/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/check, compactor/internal/inspect, compactor/internal/outcome, compactor/internal/planner,
             compactor/internal/redact, compactor/internal/result, compactor/internal/store,
-            compactor/internal/streams, compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/gc/streams, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         distributed:
           # It builds on compaction.
           files: ["**/internal/step/distributed/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/commit,
-            compactor/internal/engine, compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome,
-            compactor/internal/parallel, compactor/internal/planner, compactor/internal/result,
-            compactor/internal/step/compact, compactor/internal/store, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/textfmt]
+            compactor/internal/backoff, compactor/internal/catalog, compactor/internal/commit, compactor/internal/engine,
+            compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/planner, compactor/internal/result, compactor/internal/step/compact,
+            compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         step:
           # A repair can end with an expiration.
           files: ["**/internal/step/**", "!**/internal/step/distributed/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog,
-            compactor/internal/check, compactor/internal/commit, compactor/internal/engine, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parallel, compactor/internal/planner, compactor/internal/records, compactor/internal/result,
-            compactor/internal/scalar, compactor/internal/step/expire, compactor/internal/store,
-            compactor/internal/streams, compactor/internal/tableio, compactor/internal/tablepath,
-            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/trash]
+            compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/engine,
+            compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
+            compactor/internal/step/expire, compactor/internal/store, compactor/internal/tablename,
+            compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         doctor:
-          files: ["**/internal/doctor/**", "!$test"]
+          files: ["**/cmd/compactor/internal/doctor/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/pkg/claim, compactor/internal/config, compactor/internal/outcome,
-            compactor/internal/redact, compactor/internal/store, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/version]
+            compactor/internal/catalog, compactor/internal/config, compactor/internal/outcome, compactor/internal/redact,
+            compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt,
+            compactor/internal/version, compactor/pkg/claim]
           deny: *module
         check:
           # They only read, so they have no access to package commit.
           files: ["**/internal/{check,inspect}/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/audit, compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
-            compactor/internal/parquet, compactor/internal/planner, compactor/internal/records, compactor/internal/result,
-            compactor/internal/scalar, compactor/internal/store,
-            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/tablepath,
+            compactor/internal/catalog, compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/parquet, compactor/internal/planner,
+            compactor/internal/result, compactor/internal/scalar, compactor/internal/store, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         config:
@@ -136,52 +129,47 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/check, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/store, compactor/internal/textfmt,
-            compactor/internal/outcome, compactor/internal/ownership, compactor/internal/parallel,
-            compactor/internal/result, compactor/internal/tableio, compactor/internal/tablename]
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/result, compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         gc:
           files: ["**/internal/gc/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/internal/check,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/ownership,
-            compactor/internal/parallel, compactor/internal/planner, compactor/internal/records,
-            compactor/internal/result, compactor/internal/store, compactor/internal/streams, compactor/internal/tableio,
-            compactor/internal/tablename, compactor/internal/tablepath, compactor/internal/textfmt,
-            compactor/internal/trash]
+            compactor/internal/catalog, compactor/internal/check, compactor/internal/gc/streams,
+            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/planner, compactor/internal/result, compactor/internal/store, compactor/internal/tablename,
+            compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
         ownership:
-          files: ["**/internal/ownership/**", "!$test"]
+          files: ["**/internal/catalog/ownership/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/iceberg,
             compactor/internal/outcome, compactor/internal/parallel, compactor/internal/store,
-            compactor/internal/tableio, compactor/internal/tablename, compactor/internal/tablepath,
-            compactor/internal/textfmt]
+            compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         trash:
           files: ["**/internal/trash/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/records,
-            compactor/internal/result, compactor/internal/store, compactor/internal/tablepath,
+            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/result, compactor/internal/store,
             compactor/internal/textfmt]
           deny: *module
         records:
-          files: ["**/internal/records/**", "!$test"]
+          files: ["**/internal/store/records/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/store]
           deny: *module
         tablepath:
-          files: ["**/internal/tablepath/**", "!$test"]
+          files: ["**/internal/store/tablepath/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/store]
           deny: *module
         streams:
-          files: ["**/internal/streams/**", "!$test"]
+          files: ["**/internal/gc/streams/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/planner,
@@ -196,9 +184,9 @@ linters:
           files: ["**/internal/engine/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/audit, compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/engine, compactor/internal/iceberg, compactor/internal/outcome,
             compactor/internal/parallel, compactor/internal/parquet, compactor/internal/planner,
-            compactor/internal/scalar, compactor/internal/tableio, compactor/internal/tablename,
+            compactor/internal/scalar, compactor/internal/store/tableio, compactor/internal/tablename,
             compactor/internal/textfmt]
           deny: *module
         planner:
@@ -210,29 +198,29 @@ linters:
             compactor/internal/textfmt]
           deny: *module
         catalog:
-          files: ["**/internal/catalog/**", "!$test"]
+          files: ["**/internal/catalog/**", "!**/ownership/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/iceberg, compactor/internal/outcome,
             compactor/internal/parallel, compactor/internal/redact, compactor/internal/store,
-            compactor/internal/tablename, compactor/internal/tablepath, compactor/internal/textfmt]
+            compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         iceberg:
           files: ["**/internal/iceberg/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/audit, compactor/internal/avrofile, compactor/internal/iceberg,
-            compactor/internal/outcome, compactor/internal/parallel, compactor/internal/parquet,
-            compactor/internal/scalar, compactor/internal/store$, compactor/internal/tableio, compactor/internal/tablename,
-            compactor/internal/tablepath, compactor/internal/textfmt]
+            compactor/internal/avrofile, compactor/internal/iceberg, compactor/internal/outcome,
+            compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar, compactor/internal/store$,
+            compactor/internal/store/tableio, compactor/internal/store/tablepath, compactor/internal/tablename,
+            compactor/internal/textfmt]
           deny: *module
         tableio:
-          files: ["**/internal/tableio/**", "!$test"]
+          files: ["**/internal/store/tableio/**", "!$test"]
           list-mode: lax
           allow: [compactor/internal/parallel, compactor/internal/store, compactor/internal/tablename]
           deny: *module
         store:
-          files: ["**/internal/store/**", "!$test"]
+          files: ["**/internal/store/**", "!**/tableio/**", "!$test"]
           list-mode: lax
           allow: [
             compactor/internal/avrofile, compactor/internal/backoff, compactor/internal/parallel,
@@ -243,19 +231,22 @@ linters:
           list-mode: lax
           allow: [compactor/internal/parallel, compactor/internal/parquet, compactor/internal/scalar]
           deny: *module
+        unaudited:
+          files: ["**/internal/parquet/**", "!$test"]
+          deny: [{pkg: compactor/internal/parquet/audit, desc: the writer must not share code with its verifier}]
         audit:
           # It verifies what package parquet writes, so it must not share that code.
-          files: ["**/internal/audit/**", "!$test"]
+          files: ["**/internal/parquet/audit/**", "!$test"]
           list-mode: lax
           allow: [compactor/internal/scalar]
           deny: *module
         base:
-          files: ["**/internal/{avrofile,backoff,demo,outcome,parallel,progress,redact,scalar,spark,tablename,textfmt,version}/**", "!$test"]
+          files: ["**/internal/{avrofile,backoff,demo,outcome,parallel,redact,report/progress,scalar,spark,tablename,textfmt,version}/**", "!$test"]
           list-mode: lax
           allow: [compactor/internal/spark]
           deny: *module
         libraries:
-          files: ["**/internal/{avrofile,commit,engine,gc,iceberg,ownership,parquet,planner,records,step,store,tableio,tablepath,trash}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
+          files: ["**/internal/{avrofile,catalog/ownership,commit,engine,gc,iceberg,parquet,planner,step,store,trash}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
           deny: [{pkg: github.com/jackc/pgx, desc: maintenance must not depend on PostgreSQL}]
         standalone:
           files: ["**/pkg/claim/**", "!$test"]

@@ -74,7 +74,7 @@ test-short: ## Run the tests that need only Go
 	go test -short ./...
 
 # The slowest packages come first, to keep all CPUs busy until the end.
-test_packages := ./cmd/compactor ./internal/engine ./internal/commit ./pkg/claim ./internal/step/... ./internal/gc ./internal/ownership ./internal/trash ./...
+test_packages := ./cmd/compactor ./internal/engine ./internal/commit ./pkg/claim ./internal/step/... ./internal/gc ./internal/catalog/ownership ./internal/trash ./...
 
 test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
 	@scripts/setup.sh test
@@ -94,7 +94,7 @@ test-long: ## Run all tests, including long, Spark and race detector tests
 	packages=$$(go list -tags long,interop ./...); \
 	scripts/test.sh -tags long,interop,spark -timeout 3h $$(grep -E "$$without_race" <<<"$$packages") -- \
 		-race -tags long,interop $$(grep -vE "$$without_race" <<<"$$packages") -- \
-		-race -tags interop ./internal/commit ./internal/step/... ./internal/gc ./internal/ownership ./internal/trash ./internal/streams ./pkg/maintenance
+		-race -tags interop ./internal/commit ./internal/step/... ./internal/gc ./internal/catalog/ownership ./internal/trash ./internal/gc/streams ./pkg/maintenance
 
 smoke: ## Test the binary end to end (see scripts/smoke.sh)
 	scripts/smoke.sh

@@ -13,9 +13,9 @@ import (
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
-	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
+	"compactor/internal/report/metrics"
 	"compactor/pkg/maintenance"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/coldfront"
-	"compactor/internal/metrics"
+	"compactor/internal/report/metrics"
 )
 
 var update = flag.Bool("update", false, "write the generated parts of the documentation")

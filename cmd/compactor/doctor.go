@@ -11,10 +11,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/doctor"
 	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/catalog"
 	"compactor/internal/config"
-	"compactor/internal/doctor"
 	"compactor/internal/outcome"
 	"compactor/internal/runner"
 	"compactor/pkg/claim"

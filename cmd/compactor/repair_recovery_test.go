@@ -25,7 +25,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/oracle"

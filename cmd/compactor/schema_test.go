@@ -14,7 +14,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/doctor"
+	"compactor/cmd/compactor/internal/doctor"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 	"compactor/internal/report"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/ownership"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/textfmt"
 )
 

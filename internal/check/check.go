@@ -21,8 +21,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/ownership"
 	"compactor/internal/tablename"
 	"compactor/internal/trash"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/scalar"
 )
 

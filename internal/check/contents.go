@@ -17,11 +17,11 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/semaphore"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 )

@@ -15,7 +15,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )

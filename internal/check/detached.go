@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/ownership"
 	"compactor/internal/textfmt"
 )
 

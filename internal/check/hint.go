@@ -7,11 +7,11 @@ import (
 	"path"
 	"slices"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/textfmt"
 )
 

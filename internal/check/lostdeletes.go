@@ -22,7 +22,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )

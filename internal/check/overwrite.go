@@ -8,10 +8,10 @@ import (
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/scalar"
 )
 

@@ -12,11 +12,11 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/ownership"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // maxUnknownVersions is how many metadata files outside the table's history are read.

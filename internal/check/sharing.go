@@ -5,7 +5,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/ownership"
+	"compactor/internal/catalog/ownership"
 )
 
 // checkSharing reports other tables of the catalog whose files a cleanup of tbl could delete. A scheduled run

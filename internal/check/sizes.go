@@ -10,7 +10,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 const (

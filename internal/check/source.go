@@ -14,12 +14,12 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // source reads the files of a table for the checks, and turns failed reads into findings. It is safe for

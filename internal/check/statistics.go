@@ -11,9 +11,9 @@ import (
 	"github.com/apache/iceberg-go/puffin"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/audit"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/audit"
 )
 
 // statisticsFile is a table or partition statistics file.

@@ -8,7 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
-	"compactor/internal/records"
+	"compactor/internal/store/records"
 	"compactor/internal/textfmt"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"compactor/internal/backoff"
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/tablename"
 )

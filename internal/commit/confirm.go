@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // maxConfirmTime is how much of every hold may be spent on checking the same files again. A sample takes half as long.

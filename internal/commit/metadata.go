@@ -17,7 +17,7 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/textfmt"
 )
 

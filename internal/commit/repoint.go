@@ -8,9 +8,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 )
 
 // Repointer is a catalog whose entries can be pointed at an existing metadata file. See [catalog.Catalog.Repoint].

@@ -17,7 +17,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Round is one attempt to make a commit. It usually acquires the claim once. Its exported fields and

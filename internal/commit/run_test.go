@@ -17,7 +17,7 @@ import (
 	"compactor/internal/report"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"

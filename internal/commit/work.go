@@ -10,7 +10,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Scope is the part of a round that the claim covers.

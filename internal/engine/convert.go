@@ -18,7 +18,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Rebase returns the changes that commit c on head, a plan of the current snapshot of tbl. They remove

@@ -11,7 +11,7 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 )
 

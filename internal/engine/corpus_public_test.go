@@ -21,7 +21,7 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/testenv"
 )
 

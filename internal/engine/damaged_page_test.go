@@ -23,7 +23,7 @@ import (
 	spliceparquet "compactor/internal/parquet"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 )

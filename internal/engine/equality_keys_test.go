@@ -16,7 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/testenv"
 )
 

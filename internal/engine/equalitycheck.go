@@ -7,12 +7,12 @@ import (
 	"math/bits"
 	"slices"
 
-	"compactor/internal/audit"
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/audit"
 )
 
 // equalityChecker repeats the work of equalityMatcher. It reads and hashes keys with package audit, and takes

@@ -18,7 +18,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 )
 

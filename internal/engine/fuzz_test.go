@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/audit"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"

@@ -14,7 +14,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )

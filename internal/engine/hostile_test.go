@@ -22,7 +22,7 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/storetest"

@@ -19,7 +19,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // SkippedFile is a data file that is missing, corrupt or unsupported, and is left unchanged with its deletes.

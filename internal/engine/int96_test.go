@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const (

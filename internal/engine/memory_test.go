@@ -23,7 +23,7 @@ import (
 	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )

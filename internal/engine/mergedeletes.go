@@ -23,7 +23,7 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const (

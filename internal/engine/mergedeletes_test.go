@@ -13,7 +13,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )

@@ -13,7 +13,7 @@ import (
 
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/testenv"
 )
 

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const rowNumberBytes = 4

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 func TestPermutationFile_KeepsGroupsApart(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Cached inputs and background uploads use about half of the headroom that groups leave for the

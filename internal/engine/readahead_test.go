@@ -19,7 +19,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 )
 

@@ -15,7 +15,7 @@ import (
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // ErrChanged reports that another writer changed a group's files in a way that cannot be rebased.

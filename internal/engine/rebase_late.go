@@ -11,7 +11,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // CanRebaseLateDeletes reports whether the rows of a committed result's inputs can still be located in head.

@@ -17,7 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )

@@ -8,7 +8,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Result is the outcome of rewriting one group.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )

@@ -19,7 +19,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 )
 

@@ -13,7 +13,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )

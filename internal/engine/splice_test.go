@@ -20,7 +20,7 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"

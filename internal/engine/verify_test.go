@@ -19,7 +19,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // newPrunableTable returns a table whose output has two row groups of five pages, with IDs from 0 to 99.

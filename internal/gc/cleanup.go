@@ -11,12 +11,12 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/trash"
 )
 

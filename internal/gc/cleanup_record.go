@@ -15,9 +15,9 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/records"
-	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 )
 
 // maxOutsideFiles limits the files out of scope that the record lists, to about 4 MiB.

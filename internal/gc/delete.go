@@ -13,7 +13,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // DeleteOptions configures the deletion of dead files.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // guestFiles knows the files of the other tables that write to a table's location, such as a renamed table whose

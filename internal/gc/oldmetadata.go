@@ -8,13 +8,13 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/ownership"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 )
 
 // duplicateSearchTimeout limits the catalog search after a commit.

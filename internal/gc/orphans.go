@@ -10,14 +10,14 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog/ownership"
+	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/streams"
-	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )

@@ -12,8 +12,8 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 

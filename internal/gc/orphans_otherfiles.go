@@ -10,7 +10,7 @@ import (
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/result"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // hasIcebergExtension reports whether a file is named like a data, delete, manifest or statistics file.

@@ -11,15 +11,15 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/planner"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/textfmt"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/gc"
-	"compactor/internal/ownership"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/outcome"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // orphanRoots returns the directories to list, which are the table's location and extra. It also

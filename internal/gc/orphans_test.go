@@ -17,7 +17,7 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // protectedFiles is a set of files that matches every spelling of their locations.

@@ -8,13 +8,13 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // reachability holds what a sweep has read. Manifest lists and manifests are immutable, so the sweep

@@ -12,12 +12,12 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 )
 
 // references is the set of files that a table references: metadata files, statistics files,

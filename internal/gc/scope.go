@@ -10,11 +10,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"

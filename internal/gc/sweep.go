@@ -14,16 +14,16 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/planner"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/trash"
 )
 

@@ -10,15 +10,15 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/ownership"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 )
 
 // Measure is like Find, and also sets the Usage of the counts. It lists the table even if deletes are forbidden.

@@ -16,7 +16,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/trash"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/gc/streams"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/streams"
 	"compactor/internal/textfmt"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/gc/streams"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/streams"
 	"compactor/internal/textfmt"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
-	"compactor/internal/progress"
+	"compactor/internal/report/progress"
 	"compactor/internal/tablename"
 	"compactor/pkg/claim"
 	"compactor/pkg/claim/bakery"

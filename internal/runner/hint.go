@@ -12,15 +12,15 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
-	"compactor/internal/records"
 	"compactor/internal/report"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
 	"compactor/internal/version"
 )
 

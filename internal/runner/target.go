@@ -14,7 +14,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
-	"compactor/internal/progress"
+	"compactor/internal/report/progress"
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"

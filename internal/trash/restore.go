@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"compactor/internal/records"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tablepath"
 )
 
 // maxRecordBytes limits the size of a list of object versions, which has a few thousand paths.

@@ -18,9 +18,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/parallel"
-	"compactor/internal/records"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tablepath"
 )
 
 // The trash is a hidden directory in the table's location, with one directory per run:

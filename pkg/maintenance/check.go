@@ -10,10 +10,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
-	"compactor/internal/ownership"
 	"compactor/internal/redact"
 	"compactor/internal/report"
 	"compactor/internal/runner"

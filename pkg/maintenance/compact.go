@@ -14,7 +14,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
-	"compactor/internal/progress"
+	"compactor/internal/report/progress"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/compact"

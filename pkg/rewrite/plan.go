@@ -8,7 +8,7 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Plan lists the files to rewrite in one snapshot of a table. A Plan and its results are not safe for

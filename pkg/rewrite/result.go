@@ -13,7 +13,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
-	"compactor/internal/ownership"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 )

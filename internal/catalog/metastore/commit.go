@@ -14,7 +14,7 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/iceberg/property"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // CanCommit returns an error if the table's next metadata file cannot be named.

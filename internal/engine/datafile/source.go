@@ -5,7 +5,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Source is a table together with the I/O through which its files are read.

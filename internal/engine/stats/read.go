@@ -17,7 +17,7 @@ import (
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const (

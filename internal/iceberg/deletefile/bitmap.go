@@ -13,7 +13,7 @@ import (
 	"github.com/apache/iceberg-go/table/dv"
 
 	"compactor/internal/parquet"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Bitmap is the set of deleted rows of one data file.

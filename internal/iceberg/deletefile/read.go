@@ -9,12 +9,12 @@ import (
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 
-	"compactor/internal/audit"
 	"compactor/internal/parquet"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // FilePathFieldID is the reserved field ID of file_path in position delete files.

@@ -19,7 +19,7 @@ import (
 	"compactor/internal/avrofile"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Commit builds a snapshot on top of a table's current snapshot. Its Writers may be used

@@ -6,7 +6,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // NewDetachedWriter returns a Writer for one data manifest of the table's current spec, which passes

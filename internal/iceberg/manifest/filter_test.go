@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // replaceManifests commits a snapshot of n manifests with two files each. Manifest i holds partition

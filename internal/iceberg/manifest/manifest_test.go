@@ -18,7 +18,7 @@ import (
 	_ "github.com/uptrace/bun/driver/sqliteshim"
 
 	"compactor/internal/scalar"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/tabletest"
 )
 

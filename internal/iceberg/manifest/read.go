@@ -17,7 +17,7 @@ import (
 
 	"compactor/internal/avrofile"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // ErrCorrupt means that a manifest or manifest list has invalid contents.

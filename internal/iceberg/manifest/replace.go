@@ -11,7 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // FileChanges lists the files that a commit removes and adds.

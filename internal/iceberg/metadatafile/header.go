@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 
 	"compactor/internal/iceberg/metadatajson"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // Header is the part of a metadata file that identifies a table.

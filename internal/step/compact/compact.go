@@ -13,14 +13,14 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/engine"
+	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
 	"compactor/internal/result"
-	"compactor/internal/streams"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Options configures a compaction.

@@ -20,7 +20,7 @@ import (
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"

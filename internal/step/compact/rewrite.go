@@ -11,13 +11,13 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/engine"
+	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
-	"compactor/internal/streams"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/textfmt"
 )
 

@@ -19,7 +19,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // fileLists stores the group of each task in the table's metadata directory, so that tasks stay small

@@ -18,7 +18,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"

@@ -16,7 +16,7 @@ import (
 
 	"compactor/internal/backoff"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 const roundName = "tasks"

@@ -15,7 +15,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
-	"compactor/internal/ownership"
 )
 
 // Forecast is what an expiration by age would do with a table's snapshots. It rests on the metadata file alone.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
-	"compactor/internal/streams"
 )
 
 // protectStreams removes from a plan the snapshots that streaming writers need. If the operator

@@ -14,7 +14,7 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 )
 

@@ -11,7 +11,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )

@@ -11,7 +11,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/trash"
 )
 

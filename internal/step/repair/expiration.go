@@ -18,10 +18,10 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/step/expire"
-	"compactor/internal/tableio"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
 )
 
 // expiration is the second commit of a repair, which expires the broken history and deletes no files. It is planned

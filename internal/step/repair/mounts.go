@@ -6,7 +6,7 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // findEmptyDirs reports for the local directory of each missing file whether no file is visible in it.

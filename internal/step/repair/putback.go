@@ -19,7 +19,7 @@ import (
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // errLossy means that undoing a compaction cannot be shown to leave the table's rows unchanged.

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/step/compact"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"

@@ -18,7 +18,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Options configures Run. maintenance.RepairOptions describes the fields.

@@ -12,10 +12,10 @@ import (
 	"compactor/internal/commit"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/records"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/records"
+	"compactor/internal/store/tablepath"
 )
 
 // maxRestorePasses allows for a manifest list, its manifests and their files.

@@ -17,7 +17,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // summaryPrefix starts the keys of a repair's snapshot summary.

@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/property"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // writeVectors writes the merged deletion vectors. Each takes the place of its newest input.

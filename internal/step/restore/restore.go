@@ -22,7 +22,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/planner"
 	"compactor/internal/result"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )

@@ -17,7 +17,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // plan says which statistics a snapshot lacks, and what must be read to compute them.

@@ -50,7 +50,7 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "an unknown summary key is treated as a bookmark",
-		file:        "internal/streams/writers.go",
+		file:        "internal/gc/streams/writers.go",
 		snippet:     "case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:",
 		replacement: "case false:",
 		test:        "TestPlanExpiration_RetainsStreams",
@@ -58,7 +58,7 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "snapshots that Flink's converter has not replayed are retained",
-		file:        "internal/streams/writers.go",
+		file:        "internal/gc/streams/writers.go",
 		snippet:     "addConverterSources(histories)",
 		replacement: "",
 		test:        "TestPlanExpiration_RetainsStreams",

@@ -20,7 +20,7 @@ func TestEffects_StayInTheirPackages(t *testing.T) {
 	allowed := map[string][]string{
 		"CommitTable": {"internal/commit/send.go", "internal/catalog/", "internal/demo/"}, // demo builds its own table.
 		"TryDelete":   {"internal/gc/", "internal/trash/", "internal/store/"},
-		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "internal/doctor/"}, // doctor deletes its own test object.
+		"DeleteFiles": {"internal/gc/delete.go", "internal/store/", "cmd/compactor/internal/doctor/"}, // doctor deletes its own test object.
 	}
 
 	calls := map[string]int{}
@@ -33,6 +33,7 @@ func TestEffects_StayInTheirPackages(t *testing.T) {
 		for method, owners := range allowed {
 			if bytes.Contains(source, []byte("."+method+"(")) {
 				calls[method]++
+				assert.NotRegexp(t, `/(ownership|records|streams|tableio|tablepath)/`, path, "it calls %s", method)
 				assert.True(t, slices.ContainsFunc(owners, func(o string) bool { return strings.HasPrefix(path, o) }), "%s calls %s", path, method)
 			}
 		}

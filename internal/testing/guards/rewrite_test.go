@@ -56,7 +56,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "the staging branch of Flink's converter is not compacted",
-		file:        "internal/streams/converter.go",
+		file:        "internal/gc/streams/converter.go",
 		snippet:     "if isRead && h.name == branchview.Name(tbl) {",
 		replacement: "if isRead && h.name == branchview.Name(tbl) && false {",
 		test:        "TestCompact_SkipsStagingBranch",

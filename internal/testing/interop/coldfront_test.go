@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 )
 

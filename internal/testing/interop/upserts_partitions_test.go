@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // upsert commits rows and deletes older rows that have the same id in the same partition.

@@ -23,7 +23,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // Table is a table in a SQLite catalog with a local directory as its warehouse.

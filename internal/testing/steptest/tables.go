@@ -11,7 +11,7 @@ import (
 
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"

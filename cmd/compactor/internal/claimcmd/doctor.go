@@ -11,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"compactor/cmd/compactor/internal/cmdline"
+	"compactor/cmd/compactor/internal/doctor"
 	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
-	"compactor/internal/doctor"
 	"compactor/internal/outcome"
 	"compactor/internal/runner"
 	"compactor/pkg/claim/bakery"

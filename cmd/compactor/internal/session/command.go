@@ -11,9 +11,9 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/config"
-	"compactor/internal/metrics"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
+	"compactor/internal/report/metrics"
 	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
 )

@@ -16,7 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/config"
-	"compactor/internal/progress"
+	"compactor/internal/report/progress"
 	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/internal/version"

@@ -18,8 +18,8 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 

@@ -64,7 +64,7 @@ func TestPromtool_CheckMetrics(t *testing.T) {
 func TestAlertRules_Fire(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	const dir = "../../configs/prometheus/"
+	const dir = "../../../configs/prometheus/"
 	out, err := promtool(t, nil, "check", "rules", dir+"alerts.yaml")
 	require.NoError(t, err, out)
 	out, err = promtool(t, nil, "test", "rules", dir+"alerts_test.yaml")
@@ -115,7 +115,7 @@ type dashboard struct {
 
 func readDashboard(t *testing.T) dashboard {
 	t.Helper()
-	raw, err := os.ReadFile("../../configs/grafana/compactor.json")
+	raw, err := os.ReadFile("../../../configs/grafana/compactor.json")
 	require.NoError(t, err)
 	var d dashboard
 	require.NoError(t, json.Unmarshal(raw, &d))
@@ -125,7 +125,7 @@ func readDashboard(t *testing.T) dashboard {
 // documentedMetrics returns the labels of each metric listed in docs/reference/metrics.md.
 func documentedMetrics(t *testing.T) map[string][]string {
 	t.Helper()
-	raw, err := os.ReadFile("../../docs/reference/metrics.md")
+	raw, err := os.ReadFile("../../../docs/reference/metrics.md")
 	require.NoError(t, err)
 
 	out := map[string][]string{}

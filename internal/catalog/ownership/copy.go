@@ -11,8 +11,8 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 )
 
 // CopyFix tells the operator what to do about a table for which MetadataIsOutsideLocation is true.

@@ -212,7 +212,7 @@ func TestPublish_RequiresRegularFile(t *testing.T) {
 // Every alert rule is complete and uses only metrics and labels that exist.
 func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 	t.Parallel()
-	f, err := os.Open("../../configs/prometheus/alerts.yaml")
+	f, err := os.Open("../../../configs/prometheus/alerts.yaml")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, f.Close()) }()
 	var doc struct {

@@ -12,9 +12,9 @@ import (
 	"compactor/internal/backoff"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 

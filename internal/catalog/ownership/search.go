@@ -16,8 +16,8 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 	"compactor/internal/textfmt"
 )
 

@@ -29,9 +29,9 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
+	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
-	"compactor/internal/tablepath"
 )
 
 // Limits of a bounded search. Requests are estimated, because the client hides pages and retries.

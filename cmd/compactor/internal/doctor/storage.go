@@ -14,7 +14,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
-	"compactor/internal/tableio"
+	"compactor/internal/store/tableio"
 )
 
 // checkStorage checks read and list access, and with --probe also write and delete access.

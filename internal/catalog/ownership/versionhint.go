@@ -12,7 +12,7 @@ import (
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
-	"compactor/internal/tablepath"
+	"compactor/internal/store/tablepath"
 )
 
 // VersionHintFile names the current version of a table that is used without a catalog.
