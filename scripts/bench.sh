@@ -29,6 +29,7 @@ Usage: make bench NAME=...
   hold         Claim hold times while compacting a 1 GiB table
   conflict     Concurrent writes, against iceberg-go and Spark
   machines     Sorting on 1, 2 and 4 processes and on Spark
+  workers      The speedup from 4 shards or Spark workers with capped bandwidth
 EOF
 }
 
@@ -107,6 +108,7 @@ memory) run 'test integration' ./cmd/compactor -run '^TestBenchMemory$' ;;
 hold) run 'test integration bench' ./cmd/compactor -run '^TestBenchHold$' ;;
 conflict) run 'test integration spark' ./internal/testing/interop -run '^TestBenchConflict$' ;;
 machines) run 'test integration spark' ./internal/testing/interop -run '^TestBenchMachines$' ;;
+workers) run 'test integration spark' ./internal/testing/interop -run '^TestBenchWorkers$' ;;
 "") usage ;;
 *)
 	echo "unknown benchmark: $1" >&2

@@ -4,6 +4,7 @@ package interop
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -138,5 +139,42 @@ func TestBenchMachines(t *testing.T) {
 		require.NoError(t, spark.eval(t, fmt.Sprintf(sum, h.table("t")), &after))
 		require.Equal(t, before, after)
 		fmt.Printf("%-19s %6.1f s, %6.1f s of CPU time, %5d MiB in the largest process\n", c.name, took.Seconds(), used.cpu.Seconds(), used.memory>>20)
+	}
+}
+
+// TestBenchWorkers compacts a backlog with one worker and with four. A bandwidth cap on each simulates separate machines.
+func TestBenchWorkers(t *testing.T) {
+	testenv.CompactorBinary(t) // Build before timing starts.
+	h := newHarness(t)
+	h.createBacklog(16, 12<<20)
+	start, rows := h.load("t").CurrentSnapshot(), h.checksum("SELECT * FROM {t}")
+	fmt.Printf("%s files, %s bytes\n", start.Summary.Properties["total-data-files"], start.Summary.Properties["total-files-size"])
+
+	var baseline time.Duration
+	measure := func(name string, flags ...string) {
+		began := time.Now()
+		code, steps, log := h.compactor("t", "compact", append(flags, "--rewrite-all")...)
+		took := time.Since(began)
+		baseline = cmp.Or(baseline, took)
+
+		require.Zero(t, code, "%+v\n%s", steps, log)
+		require.Equal(t, rows, h.checksum("SELECT * FROM {t}"))
+		fmt.Printf("%-18s %6.1f s, speedup %.2f: %s\n", name, took.Seconds(), baseline.Seconds()/took.Seconds(), steps[0].Reason)
+		h.run(spark, fmt.Sprintf(`sql("CALL lake.system.set_current_snapshot('%s', %d)")`, h.table("t"), start.SnapshotID))
+	}
+
+	// A deadline makes the runs start with a short round, as scheduled runs on a large table do.
+	flags := append([]string{"--max-duration=10m"}, cappedWorker...)
+	measure("one process", flags...)
+
+	first, others := h.startShards("bench", 4, flags[0])
+	measure("4 shards", first...)
+	for _, cmd := range others {
+		require.NoError(t, cmd.Wait())
+	}
+
+	for _, n := range []int{4, 1} {
+		remote := startExecutors(t, n)
+		measure(fmt.Sprintf("Spark, local[%d]", n), append(flags, "--spark-remote", remote, "--spark-command", shellCommand(h.command("work", cappedWorker...)))...)
 	}
 }
