@@ -178,7 +178,7 @@ func TestDocLinks_SourcePaths(t *testing.T) {
 func TestBeginnerPages_AvoidInternalTerms(t *testing.T) {
 	t.Parallel()
 	terms := regexp.MustCompile(`(?i)(^|[^#\w])(turn|round|realm)s?\b`) // Readers do not see the anchor of a link.
-	for _, page := range []string{gettingStartedPage, firstRunPage, schedulePage, "docs/faq.md"} {
+	for _, page := range []string{gettingStartedPage, schedulePage, "docs/faq.md"} {
 		assert.Empty(t, terms.FindString(readPage(t, page)), page)
 	}
 	for _, topic := range []string{"", "run", "inspect", "history", "compact", "expire", "orphans", "check", "demo", "doctor", "policy"} {

@@ -20,7 +20,6 @@ import (
 
 const (
 	gettingStartedPage = "docs/getting-started.md"
-	firstRunPage       = "docs/guides/first-run.md"
 	schedulePage       = "docs/guides/schedule.md"
 	coldFrontPage      = "docs/guides/coldfront.md"
 
@@ -29,7 +28,7 @@ const (
 
 // readerPages returns the pages that a docReader follows.
 func readerPages() []string {
-	return []string{gettingStartedPage, firstRunPage, schedulePage, coldFrontPage}
+	return []string{gettingStartedPage, schedulePage, coldFrontPage}
 }
 
 // docReader is the machine of someone who has only what a page requires. It inherits no settings.
@@ -79,7 +78,7 @@ func newDocReader(t *testing.T, d *docFixture) *docReader {
 // followGuides follows the pages for new users, once for each way to describe a catalog.
 func (d *docFixture) followGuides(t *testing.T) {
 	d.addSmallFiles()
-	blocks := slices.Concat(docBlocks(t, gettingStartedPage), docBlocks(t, firstRunPage), docBlocks(t, schedulePage))
+	blocks := slices.Concat(docBlocks(t, gettingStartedPage), docBlocks(t, schedulePage))
 
 	t.Run("reader with a REST catalog", func(t *testing.T) {
 		r := newDocReader(t, d)
@@ -210,7 +209,7 @@ lambda_function.lambda_handler({}, types.SimpleNamespace(memory_limit_in_mb="102
 	})
 }
 
-// Only commands that manage users or services may be hidden from a docReader.
+// Only commands that manage users, services or a Kubernetes cluster may be hidden from a docReader.
 func TestReaderPages_HideNoCommands(t *testing.T) {
 	t.Parallel()
 	for _, page := range readerPages() {
@@ -219,7 +218,9 @@ func TestReaderPages_HideNoCommands(t *testing.T) {
 			prose = strings.Replace(prose, b.body, "", 1)
 			switch b.lang {
 			case "sh":
-				if !b.isRun(t) {
+				if b.section == "Kubernetes" {
+					assert.Regexp(t, `^((kubectl|helm|make image|docker push) (.*\\\n)*.*\n)+$`, b.body, b.position())
+				} else if !b.isRun(t) {
 					assert.Regexp(t, `^(sudo (useradd|install -d|systemctl|journalctl) .*\n)+$`, b.body, b.position())
 				}
 			default:

@@ -1,5 +1,5 @@
 # A non-root image with the static compactor binary, for amd64 and arm64. Build
-# it with "make image"; see docs/guides/kubernetes.md.
+# it with "make image"; see docs/guides/schedule.md.
 #
 # To pin the base images, set BASE and BUILDER to digests (name@sha256:…).
 

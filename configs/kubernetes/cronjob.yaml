@@ -1,4 +1,4 @@
-# Maintains every table in the catalog hourly. See docs/guides/kubernetes.md.
+# Maintains every table in the catalog hourly. See docs/guides/schedule.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

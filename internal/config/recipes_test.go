@@ -9,7 +9,7 @@ import (
 )
 
 func TestLoad_CatalogRecipes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/catalog-recipes.md")
+	page, err := os.ReadFile("../../docs/guides/catalogs.md")
 	require.NoError(t, err)
 	recipes := regexp.MustCompile("(?s)\n## ([^\n]+).*?```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	require.Len(t, recipes, 6)

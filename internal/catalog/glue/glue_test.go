@@ -239,7 +239,7 @@ func TestGlue_AcceptsTablesOfS3Tables(t *testing.T) {
 	}
 
 	require.NoError(t, commitWith("a1"))
-	require.ErrorContains(t, commitWith(""), "catalog-recipes.md")
+	require.ErrorContains(t, commitWith(""), "catalogs.md")
 }
 
 func TestGlue_ReportsView(t *testing.T) {
