@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/csv"
 	"fmt"
 	"html"
 	"slices"
@@ -11,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocs_BenchmarkChart checks that the README's chart shows every job of the TPC-H summary in
-// docs/performance.md, for the tools that compact Iceberg tables.
+// TestDocs_BenchmarkChart checks that the chart shows every job of the TPC-H summary in
+// docs/results/tpch.csv, for the tools that compact Iceberg tables.
 func TestDocs_BenchmarkChart(t *testing.T) {
 	tools := []string{"compactor", "iceberg-go", "Zamboni", "Spark"}
 	requireGenerated(t, "../../docs/images/benchmark.svg", drawCPUTimes(tools, readCPUTimes(t, tools)))
@@ -24,27 +25,44 @@ type benchmarkJob struct {
 	results []string
 }
 
+// readResults returns the rows of a file in docs/results, each as a map from column name to cell.
+func readResults(t *testing.T, name string) []map[string]string {
+	t.Helper()
+	records, err := csv.NewReader(strings.NewReader(readPage(t, "docs/results/"+name))).ReadAll()
+	require.NoError(t, err)
+	require.Greater(t, len(records), 1, "%s has no results", name)
+
+	rows := make([]map[string]string, len(records)-1)
+	for i, record := range records[1:] {
+		rows[i] = map[string]string{}
+		for column, title := range records[0] {
+			rows[i][title] = record[column]
+		}
+	}
+	return rows
+}
+
 func readCPUTimes(t *testing.T, tools []string) []benchmarkJob {
 	t.Helper()
-	_, rest, _ := strings.Cut(readPage(t, "docs/performance.md"), "\n| Input and job")
-	summary, _, _ := strings.Cut(rest, "\n\n")
-	lines := strings.Split(summary, "\n")
-	require.Greater(t, len(lines), 2, "docs/performance.md lacks the summary that `make bench NAME=tpch` prints")
-	header := strings.Split(lines[0], " | ")
-	require.Subset(t, header, tools)
-
-	jobs := make([]benchmarkJob, len(lines)-2)
-	for i, line := range lines[2:] {
-		cells := strings.Split(strings.TrimPrefix(line, "| "), " | ")
-		require.Len(t, cells, len(header), line)
-		jobs[i].name = strings.ReplaceAll(cells[0], "`", "")
+	rows := readResults(t, "tpch.csv")
+	jobs := make([]benchmarkJob, len(rows))
+	for i, row := range rows {
+		jobs[i].name = row["Input and job"]
 		for _, tool := range tools {
-			cpu, _, _ := strings.Cut(cells[slices.Index(header, tool)], " / ")
+			require.Contains(t, row, tool)
+			cpu, _, _ := strings.Cut(row[tool], " / ")
 			jobs[i].results = append(jobs[i].results, cpu)
 		}
 	}
 	return jobs
 }
+
+// chartHeader is the format of the start of a chart, with its height and title.
+const chartHeader = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %d" font-family="system-ui, sans-serif" font-size="13">
+<title>%s</title>
+<style>text { fill: #1f2328 } rect { fill: #8c959f } .compactor { fill: #1f6feb }
+@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } }</style>
+`
 
 // drawCPUTimes draws a column of bars for each tool. The bars of a job are relative to its slowest tool.
 func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
@@ -53,11 +71,7 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 	left := func(tool int) int { return labelWidth + valueWidth + tool*(valueWidth+barWidth) }
 
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 720 %d" font-family="system-ui, sans-serif" font-size="13">
-<title>CPU seconds of Iceberg compactors on TPC-H data</title>
-<style>text { fill: #1f2328 } rect { fill: #8c959f } .compactor { fill: #1f6feb }
-@media (prefers-color-scheme: dark) { text { fill: #e6edf3 } }</style>
-`, bottom+30)
+	fmt.Fprintf(&b, chartHeader, bottom+30, "CPU seconds of Iceberg compactors on TPC-H data")
 	for i, tool := range tools {
 		fmt.Fprintf(&b, `<text x="%d" y="18" font-weight="600">%s</text>`+"\n", left(i), tool)
 	}
@@ -82,4 +96,60 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 	const caption = "CPU seconds for one compaction of TPC-H data. Lower is better. Each row has its own scale."
 	fmt.Fprintf(&b, `<text x="360" y="%d" text-anchor="middle" font-size="12">%s</text>`+"\n</svg>\n", bottom+22, caption)
 	return b.String()
+}
+
+// TestDocs_QueryChart checks that the README's chart shows the upserted table of docs/results/queries.csv.
+func TestDocs_QueryChart(t *testing.T) {
+	const title = "CPU time to scan a table after 12 batches of Flink upserts"
+	const left, pixelsPerSecond, rowHeight = 260, 32, 26
+	readers := []struct{ name, column string }{{"DuckDB", "DuckDB scan"}, {"Iceberg Java", "Java scan"}}
+	bars := []struct{ name, maintenance, class string }{
+		{"without maintenance", "No maintenance", "none"},
+		{"with compactor", "compactor", "compactor"},
+	}
+	captions := []string{
+		"Measured right after a run. New upserts slow scans again until the next run, in DuckDB to over 10 s.",
+		"500,000 initial rows, 2 MB target file size, two cores. Lower is better.",
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, chartHeader, 222, title)
+	fmt.Fprintf(&b, `<text x="8" y="22" font-size="15" font-weight="600">%s</text>`+"\n", title)
+	y := 42
+	for _, reader := range readers {
+		fmt.Fprintf(&b, `<text x="8" y="%d" font-weight="600">%s</text>`+"\n", y+15, reader.name)
+		for _, bar := range bars {
+			seconds, label := readUpsertScan(t, bar.maintenance, reader.column)
+			width := seconds * pixelsPerSecond
+			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, left-8, y+15, bar.name)
+			fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%d" width="%.0f" height="20"/>`, bar.class, left, y, width)
+			fmt.Fprintf(&b, `<text x="%.0f" y="%d">%s</text>`+"\n", left+width+6, y+15, label)
+			y += rowHeight
+		}
+		y += 16
+	}
+
+	for i, caption := range captions {
+		fmt.Fprintf(&b, `<text x="8" y="%d" font-size="12">%s</text>`+"\n", y+14+18*i, caption)
+	}
+	requireGenerated(t, "../../docs/images/queries.svg", b.String()+"</svg>\n")
+}
+
+// readUpsertScan returns the CPU time of a scan of the upserted table. It is a lower bound if the scan was stopped.
+func readUpsertScan(t *testing.T, maintenance, column string) (seconds float64, label string) {
+	t.Helper()
+	rows := readResults(t, "queries.csv")
+	i := slices.IndexFunc(rows, func(row map[string]string) bool {
+		return row["Workload"] == "Flink upserts, v2" && row["Maintenance"] == maintenance
+	})
+	require.NotEqual(t, -1, i, "queries.csv lacks the upserts with %q", maintenance)
+
+	cpu, _, _ := strings.Cut(rows[i][column], " / ")
+	if _, err := fmt.Sscanf(cpu, "over %g s", &seconds); err == nil {
+		return seconds, cpu + " (stopped)"
+	}
+	milliseconds, err := strconv.ParseFloat(strings.ReplaceAll(cpu, ",", ""), 64)
+	require.NoError(t, err)
+	seconds = milliseconds / 1000
+	return seconds, fmt.Sprintf("%.2g s", seconds)
 }

@@ -5,7 +5,7 @@ import matplotlib.figure
 
 import harness
 
-BLUE, LIGHT_BLUE, ORANGE, GRAY, GREEN = "#1f6feb", "#8cb8f8", "#d97706", "#8c959f", "#2da44e"
+BLUE, ORANGE = "#1f6feb", "#d97706"
 
 
 def new(width, height):

@@ -15,7 +15,6 @@ import pyarrow.compute
 from pyiceberg.table import StaticTable
 
 import arrivals
-import chart
 import harness
 import s3
 import spark
@@ -222,15 +221,14 @@ def format_amplification(source, state):
 
 
 def report_final(source, workload, final, queries, readers):
-    """Prints a row for each variant. Returns the Ratio of each engine and variant."""
+    """Prints a row for each variant."""
     costs = {}
     for query, reader in itertools.product(("scan", "lookup"), readers):
         queries.compare(reader, query, [final["fresh"]], WARM_UPS if query == "scan" else 1)
         costs[query, reader.engine] = queries.compare(reader, query, final.values())
 
-    for title, (variant, state) in itertools.zip_longest([workload.title], final.items(), fillvalue=""):
-        print_row(title, VARIANTS[variant], format_amplification(source, state), state.files, *(format_cost(column[state]) for column in costs.values()))
-    return {(engine, variant): queries.ratio(costs["scan", engine], state, final["fresh"]) for engine in READERS for variant, state in final.items()}
+    for variant, state in final.items():
+        print_row(workload.title, VARIANTS[variant], format_amplification(source, state), state.files, *(format_cost(column[state]) for column in costs.values()))
 
 
 def summarize_runs(source, workload, history, queries, readers):
@@ -246,30 +244,10 @@ def summarize_runs(source, workload, history, queries, readers):
     return [*cells, f"{sum(queries.pyiceberg_reads(source, state) for state in history.after)} of {len(history.after)}"]
 
 
-def plot(results):
-    """results maps the title of a workload to the result of report_final."""
-    end = 12
-    figure = chart.new(8, 1.2 + 0.7 * len(results))
-    figure.supxlabel("CPU time of a scan, relative to a fresh table (dotted). Lower is better. Hatched bars are cut off.", fontsize=9)
-    for panel, engine in zip(figure.subplots(1, len(READERS), sharey=True), READERS):
-        for offset, variant, color in (-0.27, "none", chart.GRAY), (0, "spark", chart.ORANGE), (0.27, "compactor", chart.BLUE):
-            ratios = [result[engine, variant] for result in results.values()]
-            bars = panel.barh([row + offset for row in range(len(ratios))], [min(ratio.value, end) for ratio in ratios], 0.27,
-                              label=VARIANTS[variant], color=color, edgecolor="white", hatch=["//" * (ratio.value > end) for ratio in ratios])
-            panel.bar_label(bars, [f"{format_ratio(ratio)}×" for ratio in ratios], padding=3, fontsize=9)
-        panel.axvline(1, color="black", linestyle=":", linewidth=0.8)
-        panel.set_title(engine, loc="left", fontsize=10)
-        panel.set(xlim=(0, 1.3 * end), xticks=[], ylim=(len(results) - 0.5, -0.5), yticks=range(len(results)), yticklabels=list(results))
-        panel.tick_params(left=False)
-        panel.spines.bottom.set_visible(False)
-    figure.legend(handles=figure.axes[0].containers, loc="outside upper center", ncols=3, frameon=False)
-    chart.save(figure, "queries")
-
-
 def main():
     jobs = select("BENCH_JOBS", workloads.WORKLOADS)
     readers = [Reader(engine) for engine in READERS]
-    summaries, charted = [], {}
+    summaries = []
 
     print("After the last batch. Each query shows CPU ms / MiB / requests.")
     print_header("Workload", "Maintenance", "WA (deletes)", "Data + delete files", *TITLES)
@@ -283,9 +261,7 @@ def main():
         with db, s3.minio(source) as address, s3.Proxy(address, "-latency", "0s") as proxy:
             history = write_with_compactor(source, workload, address)
             queries = Queries(workload, db, proxy)
-            ratios = report_final(source, workload, history.final, queries, readers)
-            if "spark" in workload.rivals:
-                charted[workload.title] = ratios
+            report_final(source, workload, history.final, queries, readers)
             if len(history.after) > 1:
                 summaries.append(summarize_runs(source, workload, history, queries, readers))
 
@@ -293,8 +269,6 @@ def main():
     print_header("Workload", "WA (deletes)", *(f"{engine} {when}" for when in ("after", "before") for engine in READERS), "PyIceberg reads after")
     for summary in summaries:
         print_row(*summary)
-    if charted:
-        plot(charted)
 
 
 if __name__ == "__main__":
