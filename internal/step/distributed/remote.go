@@ -39,26 +39,28 @@ type Scheduler interface {
 // Remote is compact.Run with a scheduler that rewrites the groups of each round.
 func Remote(ctx context.Context, o Options, tbl *table.Table, scheduler Scheduler) (result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
-	return c.compaction.End(ctx, c.compaction.RunOn(ctx, tbl, remoteWorkers{c, scheduler}))
-}
-
-// roundContext limits a wait for workers.
-func (o Options) roundContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	limit := gc.MinOrphanAge - publishMargin
-	if o.Compact.TimeLeft != nil {
-		limit = min(limit, o.Compact.TimeLeft()+maxOvertime)
-	}
-	return context.WithTimeoutCause(ctx, limit, errRoundTimeout)
+	return c.compaction.End(ctx, c.compaction.RunOn(ctx, tbl, remoteWorkers{c, scheduler, o.Compact.TimeLeft}))
 }
 
 // remoteWorkers implements compact.Workers.
 type remoteWorkers struct {
 	coordinator *coordinator
 	scheduler   Scheduler
+	// timeLeft is nil if a round may finish regardless of the deadline, as with shards, whose heartbeats show progress.
+	timeLeft func() time.Duration
+}
+
+// roundContext limits a wait for workers.
+func (w remoteWorkers) roundContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	limit := gc.MinOrphanAge - publishMargin
+	if w.timeLeft != nil {
+		limit = min(limit, w.timeLeft()+maxOvertime)
+	}
+	return context.WithTimeoutCause(ctx, limit, errRoundTimeout)
 }
 
 func (w remoteWorkers) Slots(ctx context.Context) (int, error) {
-	ctx, cancel := w.coordinator.opts.roundContext(ctx)
+	ctx, cancel := w.roundContext(ctx)
 	defer cancel()
 	return w.scheduler.Slots(ctx)
 }
@@ -71,7 +73,7 @@ func (w remoteWorkers) Rewrite(ctx context.Context, tbl *table.Table, groups []p
 		return nil, err
 	}
 
-	limited, cancel := c.opts.roundContext(ctx)
+	limited, cancel := w.roundContext(ctx)
 	defer cancel()
 	results, runErr := w.scheduler.Run(limited, tasks)
 	timedOut := limited.Err() != nil

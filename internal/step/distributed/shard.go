@@ -101,7 +101,7 @@ func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
 		return c.committer.Conclude(outcome.NothingToDo, result.AlreadyPublished)
 	}
 
-	err := c.compaction.RunOn(ctx, tbl, remoteWorkers{c, p})
+	err := c.compaction.RunOn(ctx, tbl, remoteWorkers{coordinator: c, scheduler: p})
 	if ctx.Err() != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ func (p *shardProcess) follow(ctx context.Context) error {
 
 		p.round = next
 		committer.Result.Groups += next.Total
-		if err := p.respond(ctx); err != nil && !errors.Is(err, errRoundTimeout) {
+		if err := p.respond(ctx); err != nil {
 			return err
 		}
 	}
@@ -232,12 +232,12 @@ func (p *shardProcess) follow(ctx context.Context) error {
 func (p *shardProcess) respond(ctx context.Context) error {
 	var working errgroup.Group
 	defer working.Wait() //nolint:errcheck // The work is canceled, or its error has been returned.
-	limited, cancel := p.coordinator.opts.roundContext(ctx)
+	roundCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan TaskResult, len(p.round.Tasks[p.shard.Index]))
 	working.Go(func() error {
 		defer close(results)
-		return p.work(limited, func(r TaskResult) { results <- r })
+		return p.work(roundCtx, func(r TaskResult) { results <- r })
 	})
 
 	counts := &p.coordinator.committer.Result.Distribution

@@ -144,3 +144,14 @@ func TestCompactShard_LateShardJoins(t *testing.T) {
 	require.Equal(t, 1, wait())
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
+
+// Otherwise a group that takes longer than a run would never be committed.
+func TestCompactShard_FinishesItsRoundAfterTheDeadline(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(5)
+
+	shard := maintenance.CompactOptions{Shard: &maintenance.Shard{Run: "r", Count: 1}}
+	_, err := f.Apply(steptest.Tuned(shard, func(o *compact.Options) { o.TimeLeft = func() time.Duration { return -time.Hour } }))
+	require.NoError(t, err)
+	require.Len(t, tabletest.Files(t, f.Load()), 1)
+}
