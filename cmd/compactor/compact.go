@@ -80,15 +80,10 @@ func parseShard(c *cli.Context) (*maintenance.Shard, error) {
 	s.Index, errs[0] = strconv.Atoi(index)
 	s.Count, errs[1] = strconv.Atoi(count)
 
-	switch invalid := distributed.Shard(s).Validate(); {
-	case errors.Join(errs[:]...) != nil:
+	if errors.Join(errs[:]...) != nil {
 		return nil, outcome.Usagef("--shard %q: expected I/N, such as 0/4 to 3/4 for four processes", c.String("shard"))
-	case invalid != nil:
-		return nil, invalid
-	case c.Args().Len() != 1:
-		return nil, outcome.Usagef("--shard requires exactly one TABLE, got %d", c.Args().Len())
 	}
-	return &s, nil
+	return &s, distributed.Shard(s).Validate()
 }
 
 // compactOptions reads the flags that set no key of the policy, and rejects flags that contradict each other.

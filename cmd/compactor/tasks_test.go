@@ -118,6 +118,7 @@ func TestCompact_Sharded(t *testing.T) {
 		require.Equal(t, 2, f.runOnTable("compact", "--shard", invalid, "--shard-run-id", "two").code, invalid)
 	}
 	require.Equal(t, 2, f.runOnTable("compact", "--shard", "0/1", "--shard-run-id", "../two").code)
+	require.Equal(t, 2, f.compactor("compact", "--config", f.config, "--shard", "0/1", "--shard-run-id", "two", f.ident[0]+".*").code)
 }
 
 // With --claim-scope commit, files are rewritten while another writer holds the claim.

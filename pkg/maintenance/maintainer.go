@@ -187,9 +187,13 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 			return Report{}, err
 		}
 		name := op.Traits().Name
+		compaction, _ := op.(compactOp)
+		isSharded := compaction.Shard != nil
 		switch {
 		case op.Traits().Recovers && !isOneTable:
 			return Report{}, outcome.Usagef("%s requires the name of exactly one table", name)
+		case isSharded && !isOneTable:
+			return Report{}, outcome.Usagef("a shard requires the name of exactly one table")
 		case job.Configs[name] != nil:
 			return Report{}, outcome.Usagef("step %s is given twice", name)
 		}

@@ -105,6 +105,7 @@ func TestChart_ProcessesRequiresShardableCommand(t *testing.T) {
 		"expire, compact":                 "requires the compact command",
 		"--table, a.b":                    "requires the compact command",
 		"compact":                         "requires exactly one table",
+		"compact, a.*":                    "requires exactly one table",
 		"compact, a.b, a.c":               "requires exactly one table",
 		"compact, --verify, a.b":          "requires exactly one table, before any flag",
 		"--quiet, compact, a.b":           "requires the compact command",

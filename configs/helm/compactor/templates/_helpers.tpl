@@ -38,7 +38,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- with regexFind " --(all|shard|shard-run-id|spark-remote)[= ]" (printf " %s " (join " " .args)) }}
   {{- fail (printf "job %s: processes cannot be combined with %s; remove one of them" $.name (trimAll "= " .)) }}
 {{- end }}
-{{- if not (regexMatch `^[^-].*(\n-|$)` (join "\n" (rest .args))) }}
+{{- if not (regexMatch `^[^-*?][^*?[\n]*(\n-|$)` (join "\n" (rest .args))) }}
   {{- fail (printf "job %s: processes requires exactly one table, before any flag; use a job for each table" .name) }}
 {{- end }}
 {{- end }}
