@@ -303,8 +303,13 @@ func statusReason(t result.Table) string {
 // formatTableCounts counts the tables by status.
 func formatTableCounts(tables []result.Table, width int) string {
 	counts := map[outcome.Status]int{}
+	disabled, firstStep := 0, ""
 	for _, t := range tables {
 		counts[t.Status]++
+		if len(t.Steps) > 0 && t.Steps[0].IsDisabled() {
+			disabled++
+			firstStep = t.Steps[0].Step
+		}
 	}
 
 	var parts []string
@@ -317,7 +322,11 @@ func formatTableCounts(tables []result.Table, width int) string {
 			parts = append(parts, fmt.Sprintf("%d %s", counts[s], label))
 		}
 	}
-	return hangingIndent(textfmt.Count(len(tables), "table")+": ", strings.Join(parts, ", "), width)
+	text := strings.Join(parts, ", ")
+	if disabled > 0 {
+		text += fmt.Sprintf(" (%s is disabled for %d)", firstStep, disabled)
+	}
+	return hangingIndent(textfmt.Count(len(tables), "table")+": ", text, width)
 }
 
 // formatUnfinished lists the tables that need attention, most severe first, each with its exit code.

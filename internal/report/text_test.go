@@ -170,6 +170,9 @@ func TestWrite_ListsOnlyEventfulTables(t *testing.T) {
 		table.Table = name
 		assert.Contains(t, render(with(idle), table), name)
 	}
+
+	disabled := result.Step{Step: result.StepCompact, Status: outcome.NothingToDo, Code: result.TableDisabled}
+	assert.Contains(t, render(with(idle), with(disabled)), "(compact is disabled for 1)")
 }
 
 func TestFormatChecks_ListsOnlyFindings(t *testing.T) {

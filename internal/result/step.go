@@ -107,6 +107,11 @@ func (s Step) SkipLimitation() outcome.Limitation {
 	return s.Skipped[0].Limitation
 }
 
+// IsDisabled reports whether the configuration turns off the step or its table.
+func (s Step) IsDisabled() bool {
+	return s.Code == TableDisabled || s.Code == TableReadOnly || s.Code == StepDisabled
+}
+
 // IsNotApplicable reports whether a limitation ruled out the whole step.
 func (s Step) IsNotApplicable() bool { return s.Status == outcome.Skipped && s.Limitation != "" }
 

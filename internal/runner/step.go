@@ -98,9 +98,7 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 	if err == nil {
 		started := time.Now()
 		if rep, err = t.RunIfApplicable(ctx, op); t.wasDroppedDuringStep(ctx, err) {
-			dropped := notStarted(op, result.TableDropped)
-			dropped.KeptFiles = rep.KeptFiles
-			return dropped, nil
+			return notStarted(op, result.TableDropped), nil
 		}
 		t.remember(ctx, op, started, rep, err)
 	}

@@ -113,7 +113,7 @@ func newResult(s result.Step) Result {
 		Status:         Status(s.Status),
 		Reason:         s.Reason,
 		Notes:          s.Notes,
-		Disabled:       s.Code == result.TableDisabled || s.Code == result.TableReadOnly || s.Code == result.StepDisabled,
+		Disabled:       s.IsDisabled(),
 		Limitation:     string(s.Limitation),
 		Commits:        commits,
 		SnapshotBefore: s.SnapshotBefore,
