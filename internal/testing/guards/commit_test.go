@@ -12,8 +12,8 @@ var commitGuards = []guard{
 	{
 		name:        "work stops when the claim is lost",
 		file:        "internal/commit/round.go",
-		snippet:     "newHold(r.stepCtx, claim, s.Log, r.cancelWork)",
-		replacement: "newHold(r.stepCtx, claim, s.Log, func(error) {})",
+		snippet:     "newHold(r.stepCtx, claim, c.Log, r.cancelWork)",
+		replacement: "newHold(r.stepCtx, claim, c.Log, func(error) {})",
 		test:        "TestCompact_StopsWhenClaimIsLost",
 	},
 	{
@@ -82,7 +82,7 @@ var commitGuards = []guard{
 	{
 		name:        "a step ignores a stale load",
 		file:        "internal/commit/committer.go",
-		snippet:     "!loaded.precedes(s.newest) {",
+		snippet:     "!loaded.precedes(c.newest) {",
 		replacement: "true {",
 		test:        "TestResolve_StaleLoad",
 	},
@@ -141,8 +141,8 @@ var commitGuards = []guard{
 	{
 		name:        "a reload that finds another table leaves the outcome unknown",
 		file:        "internal/commit/committer.go",
-		snippet:     "if err := s.identity.Verify(tbl); err != nil {",
-		replacement: "if err := s.identity.Verify(tbl); false {",
+		snippet:     "if err := c.identity.Verify(tbl); err != nil {",
+		replacement: "if err := c.identity.Verify(tbl); false {",
 		test:        "TestResolve_TableReplaced",
 	},
 	{
