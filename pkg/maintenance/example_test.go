@@ -66,6 +66,28 @@ func ExampleMaintainer_Expire() {
 	// Output: 2 snapshots would expire, and 4 would remain
 }
 
+func ExampleMaintainer_Inspect() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "warehouse")
+	must(err)
+	defer func() { must(os.RemoveAll(dir)) }()
+	createOrders(ctx, dir, nil)
+
+	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{Type: "sql", URI: dir + "/catalog.db"})
+	must(err)
+	defer func() { must(cat.Close()) }()
+
+	m, err := maintenance.New(cat, nil, maintenance.Config{})
+	must(err)
+	report, err := m.Inspect(ctx, maintenance.Tables{All: true}, maintenance.InspectOptions{})
+	must(err)
+
+	for _, t := range report.Tables {
+		fmt.Println(t.Table, "has", t.SmallFiles, "small files, and needs", t.Due[0])
+	}
+	// Output: sales.orders has 6 small files, and needs compact
+}
+
 var orders = table.Identifier{"sales", "orders"}
 
 // createOrders creates the table with iceberg-go, and commits six data files one by one.

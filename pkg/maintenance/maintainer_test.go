@@ -211,3 +211,14 @@ func TestMaintainer_CanceledBeforeStart(t *testing.T) {
 	_, err = m.Check(ctx, maintenance.Tables{All: true}, maintenance.CheckOptions{})
 	require.ErrorIs(t, err, maintenance.ErrStopped)
 }
+
+func TestRun_OptionsEnableStepsUnlessTheTableOptsOut(t *testing.T) {
+	dir := newOrders(t, map[string]string{"compactor.orphans.enabled": "false"})
+	m := newMaintainer(t, dir, maintenance.Config{})
+	for _, enabled := range []bool{false, true, false} {
+		report, err := m.Run(t.Context(), maintenance.Tables{All: true}, maintenance.RunOptions{Expire: enabled, Orphans: enabled})
+		require.NoError(t, err)
+		require.Equal(t, !enabled, report.Tables[0].Expire.Disabled)
+		require.True(t, report.Tables[0].Orphans.Disabled)
+	}
+}
