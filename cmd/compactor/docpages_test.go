@@ -108,6 +108,10 @@ func TestDocBlocks(t *testing.T) {
 				}
 			case "python":
 				require.True(t, b.section == lambdaSection || b.skipReason(t) != "", "%s: no test runs this block; add `not-run: REASON`", b.position())
+			case "go":
+				examples, err := os.ReadFile("../../pkg/maintenance/example_test.go")
+				require.NoError(t, err)
+				require.Contains(t, string(examples), b.body, "%s: nothing compiles this block", b.position())
 			case "yaml":
 				var doc map[string]any
 				require.NoError(t, yaml.Unmarshal([]byte(b.body), &doc), b.position())
@@ -115,7 +119,7 @@ func TestDocBlocks(t *testing.T) {
 				require.True(t, json.Valid([]byte(b.body)), b.position())
 			case "sql", "text", "mermaid":
 			default:
-				t.Errorf("%s: unsupported code block language %q; use sh, python, yaml, json, sql, mermaid or text", b.position(), b.lang)
+				t.Errorf("%s: unsupported code block language %q; use sh, go, python, yaml, json, sql, mermaid or text", b.position(), b.lang)
 			}
 		}
 	}

@@ -154,10 +154,9 @@ func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 	}
 
 	textfile := filepath.Join(t.TempDir(), "compactor.prom")
-	f := &fixture{t: t, env: map[string]string{"COMPACTOR_METRICS_TEXTFILE": textfile}}
+	f := &fixture{t: t, env: map[string]string{"COMPACTOR_METRICS_TEXTFILE": textfile, "COMPACTOR_CLAIM_MAX_ROUNDS": "1"}}
 	for _, want := range []int{6 + 1, 2, 2} { // The compacted file of each partition is still small.
-		limited := &fixture{t: t, env: map[string]string{"COMPACTOR_CLAIM_MAX_ROUNDS": "1"}}
-		r := limited.compactor("compact", "--config", config, "-o", "json", "--max-hold", "1ms", "left.events")
+		r := f.compactor("compact", "--config", config, "-o", "json", "--max-hold", "1ms", "left.events")
 		require.Equal(t, 0, r.code, r.stderr)
 
 		var rep struct {

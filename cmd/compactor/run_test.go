@@ -23,9 +23,9 @@ func TestRun_FlagsEnableStepsUnlessTableOptsOut(t *testing.T) {
 		"no flags":         {want: `(?s)enable it with run --expire.*enable it with run --orphans`},
 		"flags":            {flags: both, want: `orphans +no orphans found`, expires: true},
 		"disabled default": {flags: both, policy: "defaults: {expire: {enabled: false}}", expires: true},
-		"property":         {flags: both, property: "false", want: `(?s)property compactor.expire.enabled\).*property compactor.orphans.enabled\)\n`},
+		"property":         {flags: both, property: "false", want: `(?s)property compactor.expire.enabled;.*property compactor.orphans.enabled\n`},
 		"invalid property": {flags: both, property: "never", code: 2, want: "compactor.expire.enabled"},
-		"negated flags":    {flags: "--expire=false --orphans=false", property: "true", want: `orphans +disabled`},
+		"negated flags":    {flags: "--expire=false --orphans=false", property: "true", want: `orphans +not enabled`},
 		"entry": {flags: both, policy: "tables: [{match: 'watched.*', expire: {enabled: false}, orphans: {enabled: false}}]",
 			want: `orphans +disabled by file .*\n`},
 	} {

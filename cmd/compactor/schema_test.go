@@ -114,15 +114,15 @@ func TestInspect_JSONMatchesSchema(t *testing.T) {
 	config, _ := sampleTable(t, "watched.empty")
 	f := &fixture{t: t, env: map[string]string{}}
 	for args, code := range map[string]int{
-		"watched.events":                                    0,
-		"watched.empty":                                     0,
-		"--all --estimate-orphans":                          0,
-		"watched.* watched.missing":                         1,
-		"--html /proc/page.html watched.events":             1,
-		"--all --exclude watched.events":                    0,
-		"--target-file-size 1KiB watched.events":            0,
-		"--estimate-orphans watched.empty":                  0,
-		"--min-file-size 1 --max-file-size 256GiB *.events": 0,
+		"watched.events":                        0,
+		"watched.empty":                         0,
+		"--all --estimate-orphans":              0,
+		"watched.* watched.missing":             1,
+		"--html /proc/page.html watched.events": 1,
+		"--all --exclude watched.events":        0,
+		"--branch main watched.events":          0,
+		"--estimate-orphans watched.empty":      0,
+		"--where id>1 *.events":                 0,
 	} {
 		r := f.compactor(append([]string{"inspect", "--config", config, "-o", "json"}, strings.Fields(args)...)...)
 		require.Equal(t, code, r.code, "%s: %s", args, r.stderr)

@@ -39,7 +39,7 @@ func disabledReason(s result.Step) string {
 	case s.Step == result.StepExpire || s.Step == result.StepOrphans:
 		reason += "; enable it with run --" + s.Step
 	default:
-		reason += "; set defaults." + s.Step + ".enabled"
+		reason += "; set " + s.Step + ".enabled in the policy"
 	}
 	return reason
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
@@ -86,6 +87,31 @@ func ExampleMaintainer_Inspect() {
 		fmt.Println(t.Table, "has", t.SmallFiles, "small files, and needs", t.Due[0])
 	}
 	// Output: sales.orders has 6 small files, and needs compact
+}
+
+func ExampleMaintainer_Run_servers() { must(maintain(context.Background())) }
+
+//nolint:errcheck,forbidigo,wrapcheck // The guide shows this function.
+func maintain(ctx context.Context) error {
+	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{URI: "http://lakekeeper:8181/catalog", Warehouse: "lake"})
+	if err != nil {
+		return err
+	}
+	defer cat.Close()
+
+	claims, err := claim.Open(ctx, claim.Config{Mode: claim.ModeAuto, DSN: "postgres://db/lake"})
+	if err != nil {
+		return err
+	}
+	defer claims.Close()
+
+	m, err := maintenance.New(cat, claims, maintenance.Config{MaxDuration: 50 * time.Minute})
+	if err != nil {
+		return err
+	}
+	report, err := m.Run(ctx, maintenance.Tables{All: true}, maintenance.RunOptions{Expire: true, Orphans: true})
+	fmt.Print(report)
+	return err
 }
 
 var orders = table.Identifier{"sales", "orders"}
