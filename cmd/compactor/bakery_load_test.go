@@ -18,6 +18,7 @@ import (
 
 // Two compactors and four writers on three nodes commit to one table without a conflict.
 func TestBakery_ConcurrentWorkload(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	newWorkload(t).run(t, 20*time.Second)
 }

@@ -266,6 +266,7 @@ func TestClaimExec_ResolvesTableName(t *testing.T) {
 }
 
 func TestClaimExec_ColdFrontMode(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, mesh := range map[string]bool{"single node": false, "mesh": true} {
 		t.Run(name, func(t *testing.T) {

@@ -32,6 +32,7 @@ func runWithEnv(t *testing.T, env map[string]string, args ...string) execution {
 // On PostgreSQL 15, claim install reports missing permissions and wrong settings on all nodes, with
 // the statements that fix them, before it changes anything.
 func TestClaimInstall_ChecksPrerequisites(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{Settings: map[string]string{"wal_level": "replica", "max_replication_slots": "1"}})
 	bad, good := server.Database(t), testenv.Postgres(t)

@@ -54,6 +54,7 @@ func requireOneLock(t *testing.T, first, second *fixture) {
 }
 
 func TestClaimKey_PyIcebergAndOwnConfiguration(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, claimEnv := range map[string]func(*testing.T) map[string]string{
 		"file": func(t *testing.T) map[string]string {
@@ -79,6 +80,7 @@ func TestClaimKey_PyIcebergAndOwnConfiguration(t *testing.T) {
 }
 
 func TestAutoClaim_SameTableInTwoDatabases(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
 	f := newAutoFixture(t)
@@ -96,6 +98,7 @@ func TestAutoClaim_SameTableInTwoDatabases(t *testing.T) {
 }
 
 func TestClaimKey_WarehouseSpellingsOnTwoNodes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	mesh := newMesh(t)
 	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}))

@@ -84,6 +84,7 @@ func (p *pausedRun) requireUnchanged() {
 
 // A run that loses its claim during the rewrite deletes its uncommitted files and exits with 11.
 func TestCompact_ClaimLost(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, loseClaim := range map[string]func(*testing.T, *fixture, *testenv.TCPProxy){
 		"backend terminated": func(t *testing.T, f *fixture, _ *testenv.TCPProxy) {
@@ -120,6 +121,7 @@ func (f *fixture) proxyPostgres() *testenv.TCPProxy {
 
 // The claim session overrides role-level timeouts that would otherwise end a long-held claim.
 func TestCompact_RoleWithShortTimeouts(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	dsn := f.db.Role(t, "shortlived")

@@ -106,6 +106,7 @@ func TestAutoClaim_UnreachablePostgres(t *testing.T) {
 }
 
 func TestAutoClaim_PlainPostgres(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t) // Other tests install the bakery on the shared server.
 	f := newAutoFixture(t)
@@ -126,6 +127,7 @@ func TestAutoClaim_PlainPostgres(t *testing.T) {
 }
 
 func TestAutoClaim_ColdFrontFileWithoutExtension(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t)
 	file := filepath.Join(t.TempDir(), "coldfront.yaml")

@@ -31,6 +31,7 @@ func (f *fixture) coldFrontRole() string {
 }
 
 func TestColdFrontServer_PostgresVariables(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, _ := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -55,6 +56,7 @@ func TestColdFrontServer_PostgresVariables(t *testing.T) {
 }
 
 func TestColdFrontServer_EveryCommandHidesSecrets(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -92,6 +94,7 @@ func TestColdFrontServer_EveryCommandHidesSecrets(t *testing.T) {
 }
 
 func TestColdFrontServer_VendedCredentials(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -111,6 +114,7 @@ func TestColdFrontServer_VendedCredentials(t *testing.T) {
 }
 
 func TestColdFrontServer_RejectsOtherClaimModes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, _ := newColdFrontNode(t, claimtest.InstallColdFront)
 	f.create()
@@ -189,6 +193,7 @@ func TestColdFrontServer_RejectsOutdatedFile(t *testing.T) {
 
 // A writer in another process holds the reference that a beta stores for a decoupled table.
 func TestColdFrontServer_WaitsForRegisteredReference(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -213,6 +218,7 @@ func TestColdFrontServer_WaitsForRegisteredReference(t *testing.T) {
 }
 
 func TestColdFrontServer_AdoptedTableOnMesh(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
 	view := f.ident
@@ -250,6 +256,7 @@ func TestColdFrontServer_AdoptedTableOnMesh(t *testing.T) {
 }
 
 func TestColdFrontServer_LeavesReadOnlyTable(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
 	tabletest.AppendFiles(t, f.create(), 6, 10)

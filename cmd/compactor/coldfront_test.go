@@ -123,6 +123,7 @@ func TestColdFrontCLI_Compact(t *testing.T) {
 
 // compactor acquires the same claim as ColdFront's writers.
 func TestColdFrontCLI_UsesColdFrontClaim(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newColdFrontFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -142,6 +143,7 @@ func TestColdFrontCLI_UsesColdFrontClaim(t *testing.T) {
 }
 
 func TestColdFrontCLI_TargetSize(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newColdFrontFixture(t)
 	tbl := f.create()
@@ -234,6 +236,7 @@ func TestColdFrontCLI_Version(t *testing.T) {
 }
 
 func TestColdFrontCLI_Orphans(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newColdFrontFixture(t)
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
@@ -305,6 +308,7 @@ func TestColdFrontCLI_SkippedTable(t *testing.T) {
 }
 
 func TestColdFrontCLI_Expire(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newColdFrontFixture(t)
 	tbl := f.create()

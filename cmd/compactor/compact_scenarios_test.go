@@ -140,6 +140,7 @@ func TestCompact_PartitionEvolution(t *testing.T) {
 // TestCompact_CommitFailures covers lost, misleading and negative responses to a commit. A committed
 // file must never be deleted.
 func TestCompact_CommitFailures(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		rule    func(f *fixture) testenv.Rule
@@ -298,6 +299,7 @@ func TestCompact_ConcurrentRuns(t *testing.T) {
 
 // A corrupt or missing input file is reported. All other files are still compacted, and no file is deleted.
 func TestCompact_CorruptInput(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for _, fault := range []string{"truncated", "missing"} {
 		t.Run(fault, func(t *testing.T) {

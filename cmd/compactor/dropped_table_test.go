@@ -20,6 +20,7 @@ import (
 // Catalogs respond differently to a commit on a table that was dropped or renamed during the
 // rewrite. Every such response must be reported as a rejection.
 func TestCompact_TableDroppedOrRenamed(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, removeTable := range map[string]func(*fixture) error{
 		"dropped": func(f *fixture) error {

@@ -70,6 +70,7 @@ func orphanPaths(st stepDoc) []string {
 
 // Compaction rewrites exactly the groups that its dry run listed, in the same order.
 func TestDryRun_Compact(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{3}, FieldID: 1000, Name: "p", Transform: iceberg.IdentityTransform{}})
@@ -121,6 +122,7 @@ func filesRemovedBySnapshot(t *testing.T, tbl *table.Table, id int64) []string {
 
 // The dry run works without PostgreSQL and lists exactly the snapshots and files that a run removes.
 func TestDryRun_Expire(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tabletest.AppendFiles(t, f.create(), 6, 2)
@@ -195,6 +197,7 @@ func TestDryRun_Orphans(t *testing.T) {
 // A dry run of all steps works without PostgreSQL. The first step with work follows its plan exactly.
 // Later steps do the planned work plus any work that earlier steps created.
 func TestDryRun_AllSteps(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFiles(t, f.create(), 6, 2)
@@ -237,6 +240,7 @@ func TestDryRun_AllSteps(t *testing.T) {
 // If only expiration and orphan removal have work, a run deletes exactly the files that its dry run
 // listed.
 func TestDryRun_ListsEveryDeletion(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFiles(t, f.create(), 5, 2)

@@ -131,6 +131,7 @@ func newErasureFixture(t *testing.T) *fixture {
 }
 
 func TestErasure_LeavesNoValue(t *testing.T) {
+	testenv.Integration(t)
 	isErased := iceberg.EqualTo(iceberg.Reference("name"), erasedName)
 	byPosition := func(f *fixture) { tabletest.DeleteWhere(f.t, f.load(), isErased) }
 	for name, c := range map[string]struct {

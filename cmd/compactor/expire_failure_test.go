@@ -99,6 +99,7 @@ func TestExpire_LostCommitResponse(t *testing.T) {
 
 // Deletion is denied by the object store or disabled by the catalog.
 func TestExpire_DeleteDenied(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	setup := func(t *testing.T) (*fixture, []string) {
 		t.Helper()

@@ -46,7 +46,7 @@ func (f *fixture) createWithSummaries(properties iceberg.Properties, summaries [
 }
 
 func TestExpire_RetainsStoppedStream(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, expire := range map[string]func(*fixture) execution{
 		"expire": func(f *fixture) execution { return f.runOnTable("expire") },
@@ -148,6 +148,7 @@ func TestHarmlessSummaryKeys_ApplyToRepair(t *testing.T) {
 }
 
 func TestHarmlessSummaryKeys_NeverUnprotectAnEngine(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	for i, key := range []string{

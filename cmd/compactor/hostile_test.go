@@ -115,7 +115,7 @@ func (h *hostileTable) forgeMetadata() {
 }
 
 func TestHostileTable_ChangesNothingOutsideItsDirectory(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	seeds := uint64(12)
 	if testenv.FullSweeps {

@@ -152,6 +152,7 @@ func TestInspect_100000Files(t *testing.T) {
 // inspect describes a table with deletes before and after maintenance. It needs no PostgreSQL
 // connection and writes nothing.
 func TestInspect_BeforeAndAfterMaintenance(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	f.writeConfig("advisory", "defaults: {expire: {enabled: true, older_than: 0s}}\n")

@@ -78,6 +78,7 @@ func TestRemoteSigning_OrphansAndDoctorExplainListing(t *testing.T) {
 }
 
 func TestLakekeeper_OperatorCredentialsWin(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const header = "X-Iceberg-Access-Delegation"
 	for name, test := range map[string]struct {
@@ -149,6 +150,7 @@ func TestLakekeeper_ShortMetadataLog(t *testing.T) {
 }
 
 func TestLakekeeper_CABundleWithoutConfigurationFile(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}))
 	tabletest.AppendFiles(t, f.create(), 2, 2)

@@ -102,6 +102,7 @@ func TestMaxDuration_InterruptsClaimWait(t *testing.T) {
 }
 
 func TestRateLimit_ThrottlesStoreRequests(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 20, 1)
@@ -120,6 +121,7 @@ func TestRateLimit_ThrottlesStoreRequests(t *testing.T) {
 
 // Tables that are processed concurrently share one bandwidth limit.
 func TestBandwidth_SharedByTables(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	first, second := f.ident, table.Identifier{f.ident[0], "second"}

@@ -10,11 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // With --max-deletes, each expiration resumes the previous cleanup, and no more snapshots expire
 // until it is complete. No unreferenced file remains at the end.
 func TestMaxDeletes_ExpirationResumes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const limit = 4
 	f := newFixture(t)
@@ -104,6 +106,7 @@ func TestMaxDeletes_LimitsOrphanRemoval(t *testing.T) {
 
 // Tables that are processed concurrently share one limit, and no referenced file is deleted.
 func TestMaxDeletes_SharedByTables(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const orphans, limit = 4, 5
 	f := newFixture(t)

@@ -79,7 +79,7 @@ func stall(ended <-chan struct{}) testenv.Action { return testenv.BlockUntil(end
 // Every step gives the claim to a waiting writer while the object store does not respond, and finishes
 // once it does.
 func TestMaxHold_EveryStepYields(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, flags := range map[string][]string{
 		"compact":    nil,
@@ -114,7 +114,7 @@ func TestMaxHold_EveryStepYields(t *testing.T) {
 
 // A backoff ends the hold long before max_hold does.
 func TestMaxHold_BackoffYields(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, fail := range map[string]func(*fixture) outage{
 		"store": func(f *fixture) outage {

@@ -84,6 +84,7 @@ func eachMetricsDestination(t *testing.T, test func(t *testing.T, variable, valu
 }
 
 func TestMetrics_AlertLastsUntilItsTableIsResolved(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	eachMetricsDestination(t, func(t *testing.T, variable, value string, scrape func() string) {
 		f := newIdleLake(t, 4)

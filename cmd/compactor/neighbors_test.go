@@ -56,6 +56,7 @@ func (f *fixture) addNeighbors(n, padding int) {
 func isNeighborLoad(r testenv.Request) bool { return strings.Contains(r.Path, "/tables/neighbor") }
 
 func TestNeighbors_SearchIsBounded(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}))
 	tabletest.AppendFiles(t, f.create(), 3, 2)

@@ -201,6 +201,7 @@ func TestOrphans_ManyObjects(t *testing.T) {
 // The schemes s3, s3a and s3n are equivalent. A file that the table references through another
 // scheme or authority is reported and never treated as an orphan.
 func TestOrphans_SchemesAndSlashes(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	t.Run("equivalent schemes", func(t *testing.T) {
 		t.Parallel()

@@ -28,6 +28,7 @@ func (f *fixture) requireExactCompaction(files int) {
 }
 
 func TestOverloadedStore_Throttles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const files = 200
 	f := newFixture(t)

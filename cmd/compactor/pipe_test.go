@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // brokenPipe returns the write end of a pipe whose read end is closed.
@@ -23,6 +24,7 @@ func brokenPipe(t *testing.T) *os.File {
 
 // The run completes even if the reader of stdout or stderr exits.
 func TestBrokenPipe_DoesNotAbortRun(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 2)

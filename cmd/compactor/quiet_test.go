@@ -47,6 +47,7 @@ func (f *fixture) runLikeCron(command string, flags ...string) (code int, output
 }
 
 func TestOutput_IdleLake(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	const tables = 15
 	f := newIdleLake(t, tables)
@@ -85,6 +86,7 @@ func TestOutput_IdleLake(t *testing.T) {
 }
 
 func TestOutput_SharedCauseIsPrintedOnce(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for cause, inject := range map[string]func(*fixture){
 		"SignatureDoesNotMatch": func(f *fixture) { f.env["COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY"] = "mistyped-secret" },

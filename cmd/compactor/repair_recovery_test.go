@@ -451,6 +451,7 @@ func TestRepair_RestoresEveryKindOfFile(t *testing.T) {
 }
 
 func TestRepair_KilledBetweenItsCommits(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, breakTable := range map[string]func(f *fixture) (flags []string){
 		"inputs put back": func(f *fixture) []string {

@@ -275,7 +275,7 @@ func safeguards() map[string]safeguard {
 }
 
 func TestSafeguards_AdviceEndsTheRefusal(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, s := range safeguards() {
 		t.Run(name, func(t *testing.T) {
@@ -296,7 +296,7 @@ func TestSafeguards_AdviceEndsTheRefusal(t *testing.T) {
 }
 
 func TestSafeguards_IgnoreHealthyLookAlikes(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, s := range safeguards() {
 		t.Run(name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func (f *fixture) leaveUnfinished() {
 
 // A table with a backlog leaves time for the next table. In the next run, it goes last and uses all of the time.
 func TestSchedule_BacklogGoesLast(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	large := f.ident

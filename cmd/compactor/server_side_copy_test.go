@@ -116,6 +116,7 @@ func (f *fixture) requireServerSideCopy() {
 // A killed run leaves a multipart upload that object listings do not show. Orphan removal aborts
 // it.
 func TestOrphans_AbortsUploadsOfKilledRun(t *testing.T) {
+	testenv.Integration(t)
 	f := newLargeFileFixture(t)
 	release := make(chan struct{})
 	defer close(release)

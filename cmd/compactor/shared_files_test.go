@@ -32,7 +32,7 @@ func (b unlistedMetadata) List(ctx context.Context, prefix, namePrefix string) i
 
 // The ownership checks see neither the victim's catalog nor its metadata files, so only the trash protects it.
 func TestSharedFiles_RecoverWithoutOwnershipChecks(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	register := func(commits int) func(f, victim *steptest.Fixture) {
 		return func(f, victim *steptest.Fixture) {

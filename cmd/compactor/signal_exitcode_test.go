@@ -20,6 +20,7 @@ import (
 // The JSON report, the metrics and the process agree on the exit code, wherever a signal interrupts
 // the run.
 func TestSignal_ExitCodeIsConsistent(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixture(t)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 2, 1)

@@ -16,7 +16,7 @@ import (
 
 // A sort of many times the target size leaves no overlap, however short max_hold is.
 func TestSort_PointLookupReadsOneFile(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, flags := range map[string][]string{
 		"held claim":   {"--max-hold", "1ms"},

@@ -50,7 +50,7 @@ func TestCompact_TooManyOpenFiles(t *testing.T) {
 // The disk fills up while compactor writes the lock file, a data file, a manifest or the metadata
 // file.
 func TestCompact_DiskFull(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	config, tbl := sampleTable(t)
 	tx := tbl.NewTransaction()

@@ -113,7 +113,7 @@ func TestReport_QuotesTableNames(t *testing.T) {
 
 // Every command escapes control characters in its error messages.
 func TestErrors_EscapeControlCharacters(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	config, _ := newEmbeddedCatalog(t, "odd.fine")
 	f := &fixture{t: t, env: map[string]string{}, config: config}

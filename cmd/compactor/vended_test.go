@@ -209,6 +209,7 @@ func (f *fixture) unsetS3Credentials() {
 
 // Every step works when only the catalog has credentials for the object store.
 func TestRemoteSigning_EveryStep(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true}))
 	before := tabletest.Rows(t, tabletest.AppendFiles(t, f.create(), 6, 2))

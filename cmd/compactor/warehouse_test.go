@@ -10,10 +10,12 @@ import (
 
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // iceberg-go cleans the paths of its files and compactor does not, so these tables have both spellings.
 func TestWarehouse_UncleanLocalPath(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, location := range map[string]string{
 		"clean":            "file://DIR/warehouse/t",

@@ -69,7 +69,7 @@ func dropAudit(f *steptest.Fixture) {
 }
 
 func TestOnBranch_ChangesOnlyTheBranch(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for name := range branchSteps {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{Verify: true})
@@ -161,7 +161,7 @@ func TestOnBranch_BranchDisappears(t *testing.T) {
 
 // Only a move of the branch itself shows that a lost request can no longer apply.
 func TestOnBranch_ResolvesOutcome(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	lost := errors.New("connection reset")
 	for name, c := range map[string]struct {
 		inject func(*steptest.Fixture)

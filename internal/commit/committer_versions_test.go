@@ -25,7 +25,7 @@ import (
 // manifests, and has nothing to do when it runs again. Version 0 stands for version 1 without
 // manifest lists.
 func TestSteps_AllFormatVersions(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for _, versions := range [][]int{{0}, {0, 2}, {0, 3}, {1}, {2}, {3}, {1, 2}, {1, 3}, {1, 2, 3}} {
 		t.Run(fmt.Sprint(versions), func(t *testing.T) {
 			t.Parallel()

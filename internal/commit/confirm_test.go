@@ -12,6 +12,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -34,6 +35,7 @@ func rateLimited(t *testing.T) *steptest.Fixture {
 
 // Checking the 60 files of each commit takes three times as long as a writer may wait.
 func TestConfirm_HoldDoesNotGrowWithTheFiles(t *testing.T) {
+	testenv.Integration(t)
 	for name, prepare := range map[string]func(*steptest.Fixture) maintenance.Step{
 		"repair": func(f *steptest.Fixture) maintenance.Step {
 			for _, path := range tabletest.Files(f.T, f.CreateWithFiles(62))[2:] {

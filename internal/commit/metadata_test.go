@@ -9,10 +9,12 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
 func TestCheckMetadata_StopsEveryStep(t *testing.T) {
+	testenv.Integration(t)
 	for _, corruption := range []string{
 		"existing entry without a sequence number", "duplicate data file", "second deletion vector", "vector older than its data file",
 		"unknown equality field", "overlapping row IDs",

@@ -118,6 +118,7 @@ func TestConflict_RemapsDeletesOfSortedRows(t *testing.T) {
 // size. It reads the manifest list, reads the other writer's new manifests, and writes a manifest
 // list while the claim is verified. All other files were written for an earlier attempt.
 func TestConflict_RetryTakesThreeRoundTrips(t *testing.T) {
+	testenv.Integration(t)
 	var calls []string
 	read := map[string]bool{} // Only the first read counts, because compactor caches these files.
 	verifying, retrying := make(chan struct{}, 1), false
@@ -255,7 +256,7 @@ func commitRandomChange(t *testing.T, tbl *table.Table, random *rand.Rand) strin
 // compaction, for every n (every few without the long build tag). The compaction must succeed and
 // preserve the rows that the writer left, including their row IDs.
 func TestConflict_WriteBeforeEveryCall(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		version int
 		sort    string

@@ -51,7 +51,7 @@ func (e *fixture) addColumnWithDefault(typ iceberg.Type, value iceberg.Literal, 
 }
 
 func TestDefaults_FillMissingColumn(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for name, field := range fieldsWithDefaults() {
 		for _, required := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " required ", required), func(t *testing.T) {

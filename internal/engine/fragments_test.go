@@ -48,7 +48,7 @@ func (e *fixture) rewriteInLittleMemory(order string) []iceberg.DataFile {
 
 // The parsed metadata of the input row groups exceeds the memory for one output row group.
 func TestFragments_MergedWhenPacking(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	e := newFixture(t, floatSchema(50), *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "1"})
 	e.appendFloats(50, 400, 1)
 	e.Commit(func(tx *table.Transaction) {
@@ -87,7 +87,7 @@ func TestFragments_MergedWhenSorting(t *testing.T) {
 
 // These rows do not compress, so only the memory that the sort leaves for a row group determines its size.
 func TestRowGroups_WideSort(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	e := newWideTable(t, 1000, 1<<52, 1, 2000)
 	outputs := e.rewriteInLittleMemory("c0")
 	require.Len(t, outputs, 1)

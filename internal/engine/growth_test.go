@@ -58,7 +58,7 @@ func TestGrowth_DictionariesThatCannotBeMerged(t *testing.T) {
 
 // Sorting spreads the repetitions of each string over small row groups, which all need the whole dictionary.
 func TestGrowth_SkipsGroupUnlessSettingsExplainIt(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendRepeatedStrings(1, 40_000)
 	rewrite := func(key, value string) error {

@@ -26,6 +26,7 @@ import (
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/testenv"
 )
 
 // newSixFileTable returns a table of six files with ten rows each.
@@ -39,6 +40,7 @@ func newSixFileTable(t *testing.T, version string) *fixture {
 }
 
 func TestRewrite_SkipsHostileFile(t *testing.T) {
+	testenv.Integration(t)
 	edited := func(page func(*parquet.PageHeader), footer func(*parquet.FileMetaData)) func(*fixture) {
 		return func(e *fixture) {
 			raw, rows := movableFile(e.T, compress.Codecs.Zstd, false)

@@ -204,7 +204,7 @@ func assertDisjointRanges(t *testing.T, outputs []iceberg.DataFile) {
 }
 
 func TestSort_Strategies(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	type want struct {
 		order, skipReason string
 		id                int

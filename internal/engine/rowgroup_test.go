@@ -37,7 +37,7 @@ func newEventTable(t *testing.T, sizes ...int) *fixture {
 
 // A file is divided evenly, unless the table sets a size.
 func TestRowGroups_DefaultSize(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	const files, rows = 70, rewritetest.EventRows
 	e := newEventTable(t, slices.Repeat([]int{1}, files)...)
 	assert.Equal(t, []int64{23 * rows, 23 * rows, 24 * rows}, e.rowGroups(rewriteWith(t, e.Load(), e.plan(planner.Options{}), Options{})[0]))
@@ -50,7 +50,7 @@ func TestRowGroups_DefaultSize(t *testing.T) {
 
 // Files stay in order, and a small file joins the next row group instead of remaining between two copies.
 func TestRowGroups_BetweenCopies(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	const rows = rewritetest.EventRows
 	e := newEventTable(t, 13, 1, 13, 13)
 	res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), Options{})[0]

@@ -85,7 +85,7 @@ func newCorpusTableWithDeletes(t *testing.T, rnd *rand.Rand, version int) *fixtu
 }
 
 func TestSpliceSort_KeepsAllRows(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	strategies := []string{sortorder.StrategySort, sortorder.StrategyHilbert, sortorder.StrategySort, sortorder.StrategyZOrder}
 	seeds := 2 * len(strategies) // Each strategy with both format versions.
 	if testenv.FullSweeps {

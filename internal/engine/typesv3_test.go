@@ -138,7 +138,7 @@ func v3Types(t *testing.T) map[string]iceberg.Type {
 }
 
 func TestRewrite_V3Types(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	id := iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64}
 	for name, typ := range v3Types(t) {
 		t.Run(name, func(t *testing.T) {

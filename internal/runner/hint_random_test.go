@@ -15,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -103,6 +104,7 @@ func (r *randomHistory) run() (wasPartial bool) {
 
 // HINT_SEED repeats a failed history. Use -count for more of them.
 func TestHint_RandomHistories(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	seed, err := strconv.ParseUint(os.Getenv("HINT_SEED"), 10, 64)
 	if err != nil {

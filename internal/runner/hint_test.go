@@ -22,6 +22,7 @@ import (
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -161,6 +162,7 @@ func TestHint_ColdManifestsAreReadOnlyForAConversion(t *testing.T) {
 }
 
 func TestHint_ForgeryChangesNoRows(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, isCold := range map[string]func(iceberg.ManifestFile) bool{
 		"deletes":           manifest.HasDeletes,

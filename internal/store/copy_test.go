@@ -44,6 +44,7 @@ func newCopyFixture(t *testing.T, change ...func(*store.Options)) (f *store.FS, 
 }
 
 func TestCopy_LargeRangesAreServerSide(t *testing.T) {
+	testenv.Integration(t)
 	f, proxy, root, version, source := newCopyFixture(t)
 	proxy.ResetRequests()
 
@@ -210,6 +211,7 @@ func TestAbortUploads_AbortsAbandonedUploads(t *testing.T) {
 }
 
 func TestCopy_EqualPartSizes(t *testing.T) {
+	testenv.Integration(t)
 	f, proxy, root, version, source := newCopyFixture(t, func(o *store.Options) {
 		o.Wrap = func(b store.Backend) store.Backend {
 			b.(*s3store.Backend).EqualParts = true

@@ -195,6 +195,7 @@ func TestS3Delete_FallsBackToSingleDeletes(t *testing.T) {
 }
 
 func TestS3List_Paginates(t *testing.T) {
+	testenv.Integration(t)
 	s, proxy, root := newProxiedStore(t)
 	f := s.FS(t.Context(), nil)
 

@@ -19,6 +19,7 @@ import (
 )
 
 func TestTrash_CannotHoldArchivedFiles(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for class, code := range map[string]string{"GLACIER": "ObjectNotInActiveTierError", "DEEP_ARCHIVE": "InvalidObjectState", "INTELLIGENT_TIERING": "InvalidObjectState"} {
 		t.Run(class, func(t *testing.T) {

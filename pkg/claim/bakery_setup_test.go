@@ -32,6 +32,7 @@ func TestBakery_SetupErrors(t *testing.T) {
 
 // The documented role is sufficient, regardless of the user's timeout and isolation settings.
 func TestBakery_WriterRoleSuffices(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	db := bakeryMesh(t, 1, 15)[0]
 	dsn := db.Role(t, "writer", "bakery_writer")

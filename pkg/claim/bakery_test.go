@@ -62,6 +62,7 @@ func TestConformance_BakerySingleNode(t *testing.T) {
 }
 
 func TestConformance_BakeryMesh(t *testing.T) {
+	testenv.Integration(t)
 	for _, major := range []int{15, 18} {
 		t.Run(fmt.Sprintf("PostgreSQL %d", major), func(t *testing.T) {
 			runConformance(t, bakeryHarness(bakeryMesh(t, 3, major)[0]))

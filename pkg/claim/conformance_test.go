@@ -37,6 +37,7 @@ func TestConformance_Advisory(t *testing.T) {
 }
 
 func TestConformance_ColdFrontSingleNode(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)
 	runConformance(t, coldFrontHarness(db))

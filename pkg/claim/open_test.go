@@ -89,6 +89,7 @@ func TestOpen_AdvisoryRejectsInstalledMode(t *testing.T) {
 
 // A role without permissions detects an installation in another database of the server.
 func TestOpen_AutoRejectsOtherDatabase(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	server := testenv.NewPostgres(t, testenv.PostgresOptions{})
 	installed, plain := server.Database(t), server.Database(t)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestSearchPath_Claims(t *testing.T) {
+	testenv.Integration(t)
 	for mode, pooling := range map[claim.Mode]string{claim.ModeAdvisory: "session", claim.ModeBakery: "session", claim.ModeColdFront: "transaction"} {
 		for _, route := range []string{"direct", pooling} {
 			t.Run(string(mode)+"/"+route, func(t *testing.T) {
@@ -68,6 +69,7 @@ func TestSearchPath_BakeryAdministration(t *testing.T) {
 
 // The schema's functions and triggers also run in sessions that compactor does not open.
 func TestSearchPath_SQLWriter(t *testing.T) {
+	testenv.Integration(t)
 	dbs := bakeryMesh(t, 2, 18)
 	for _, db := range dbs {
 		db.ShadowBuiltins(t)

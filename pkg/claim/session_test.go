@@ -256,6 +256,7 @@ func TestSession_OverridesTCPUserTimeout(t *testing.T) {
 }
 
 func TestClaim_ExpiresOnNetworkStall(t *testing.T) {
+	testenv.Integration(t)
 	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeColdFront} {
 		t.Run(string(mode), func(t *testing.T) {
 			db := testenv.Postgres(t)
@@ -348,6 +349,7 @@ func TestAcquire_StallAfterGrant(t *testing.T) {
 
 // A process that is paused during a statement requests the claim again when it resumes.
 func TestAcquire_RetriesSlowStatement(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallBakery(t, db.DSN)
 	setWindow(t, 2*time.Second, db)
@@ -430,6 +432,7 @@ func TestRelease_TimesOutOnNetworkStall(t *testing.T) {
 
 // A check in progress does not delay the release, however long the window is.
 func TestRelease_TimesOutWithLongWindow(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	claimtest.InstallBakery(t, db.DSN)
 	setWindow(t, 2*time.Minute, db)

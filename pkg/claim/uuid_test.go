@@ -212,6 +212,7 @@ func TestUUID_OneSessionPerWriter(t *testing.T) {
 }
 
 func TestUUID_WritersOnDifferentNodes(t *testing.T) {
+	testenv.Integration(t)
 	dbs := bakeryMesh(t, 3, 18)
 	opened := 0
 	h := harness{Config: func(_ testing.TB, holder string) claim.Config {

@@ -80,6 +80,7 @@ func requireCommitsRejected(f *steptest.Fixture, owner *steptest.Fixture, reason
 
 // A writer that opens the highest-numbered metadata file would lose its last commit to ours.
 func TestOwnership_MissedCommitStopsEveryStep(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	for name, commit := range map[string]func(writer *steptest.Fixture){
 		"rows": func(w *steptest.Fixture) { tabletest.AppendFiles(w.T, w.Load(), 1, 2) },
@@ -331,7 +332,7 @@ func TestOwnership_VersionHint(t *testing.T) {
 }
 
 func TestOwnership_StaleEntryInAnotherCatalog(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		commits                          int

@@ -23,6 +23,7 @@ func isCommit(r testenv.Request) bool {
 // Each case pairs a failed commit request with its expected outcome. The applied field is true if
 // the catalog applied the commit despite the failure.
 func TestCommit_ClassifiesFailures(t *testing.T) {
+	testenv.Integration(t)
 	const errorBody = `{"error":{"message":"no","type":"SomeException","code":%d}}`
 	respond := func(status int) testenv.Action {
 		return testenv.RespondWithoutForward(status, fmt.Sprintf(errorBody, status))
@@ -125,6 +126,7 @@ func TestCommit_SuccessTakesOneRequest(t *testing.T) {
 }
 
 func TestCommit_UnsentRequestIsRejected(t *testing.T) {
+	testenv.Integration(t)
 	lake := testenv.NewLake(t)
 	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
 	tbl := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "t"))

@@ -60,6 +60,7 @@ func createTableViaHTTP(t *testing.T, lake *testenv.Lake, prefix string, ident t
 }
 
 func TestNames_AreEscaped(t *testing.T) {
+	testenv.Integration(t)
 	t.Run("lakekeeper", func(t *testing.T) { // Lakekeeper's names are case-insensitive.
 		testNamesResolve(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{}), "/"+testenv.LakekeeperPrefix,
 			slices.DeleteFunc(slices.Clone(specialNames), func(name string) bool { return name == "A" }))

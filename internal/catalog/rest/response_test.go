@@ -17,6 +17,7 @@ import (
 // LoadTable must return a table or an error, using bounded memory, when the response is truncated,
 // corrupt, deeply nested or oversized.
 func TestLoadTable_CorruptResponse(t *testing.T) {
+	testenv.Integration(t)
 	lake := testenv.SharedLake(t)
 	proxy := testenv.NewProxy(t, lake.CatalogURI)
 	c := catalogtest.Open(t, catalogtest.LakeOptions(lake, proxy.URL))

@@ -126,6 +126,7 @@ func TestPostgres_SearchPathFindsOnlyTables(t *testing.T) {
 }
 
 func TestPostgres_StalledServerTimesOut(t *testing.T) {
+	testenv.Integration(t)
 	db := testenv.JDBCCatalog(t, 1)
 	direct := catalogtest.Open(t, postgresOptions(t, db.DSN))
 	tbl := catalogtest.Load(t, direct, catalogtest.CreateTable(t, direct, "n", "t"))

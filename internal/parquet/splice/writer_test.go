@@ -19,7 +19,7 @@ import (
 )
 
 func TestWriter_CorpusRoundTrip(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	sc := rewritetest.CorpusSchema()
 	for _, cell := range corpusCells() {
 		for name, small := range map[string]int{"moved": 0, "joined": 1 << 20} {

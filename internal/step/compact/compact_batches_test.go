@@ -106,7 +106,7 @@ func (r *randomTable) compactWhileWriting(o maintenance.Step) {
 }
 
 func TestBatches_MatchOnePlan(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for seed := range 6 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			whole, batched := newRandomTable(t, seed), newRandomTable(t, seed)

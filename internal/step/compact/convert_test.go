@@ -156,7 +156,7 @@ func TestConvert_ConcurrentCommits(t *testing.T) {
 
 // The tables have global deletes, old partition specs and partitions that span batches.
 func TestConvert_Batches(t *testing.T) {
-	testenv.SkipIfShort(t)
+	testenv.Integration(t)
 	for seed := range 4 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			r, o := newRandomTable(t, seed), steptest.ConvertOptions()

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -51,6 +52,7 @@ func declareKey(f *steptest.Fixture) {
 }
 
 func TestObservedOrder_LookupsReadOneFile(t *testing.T) {
+	testenv.Integration(t)
 	const files, rowsPerFile = 12, 4000
 	for name, c := range map[string]struct {
 		updates  int
@@ -130,6 +132,7 @@ func TestKeyBounds_NewKeysRewriteNothing(t *testing.T) {
 
 // Each daily load has four files in the order of id, so id separates most pairs of files.
 func TestCommitOrder_KeepsDailyLoadsTogether(t *testing.T) {
+	testenv.Integration(t)
 	for name, c := range map[string]struct {
 		version   string
 		hasDelete bool

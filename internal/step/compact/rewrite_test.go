@@ -18,6 +18,7 @@ import (
 	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -35,6 +36,7 @@ func (r overtakenRewriter) Rewrite(ctx context.Context, tbl *table.Table, files 
 
 // A copy-on-write writer deletes a row during every rewrite. With claim scope work, it causes a commit conflict.
 func TestRequeue_WriterCannotStarveOtherFiles(t *testing.T) {
+	testenv.Integration(t)
 	const rowsPerFile = 10
 	for name, test := range map[string]struct {
 		files      int
