@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -117,6 +118,9 @@ func TestInspectHTML_MatchesJSON(t *testing.T) {
 		for name, doc := range tables {
 			want := map[string]string{}
 			collectNumbers("", doc, want)
+			maps.DeleteFunc(want, func(path, _ string) bool { // These remain only because JSON is stable.
+				return strings.HasPrefix(path, "compaction.requests_per_scan") || strings.HasPrefix(path, "storage.listed.")
+			})
 			require.Equal(t, want, page[name].Values, name)
 			for _, step := range doc.(map[string]any)["steps"].([]any) {
 				require.Contains(t, page[name].Text, step.(map[string]any)["reason"])

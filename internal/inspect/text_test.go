@@ -161,7 +161,8 @@ func TestWriteHTML_IncludesEveryNumber(t *testing.T) {
 	n := 0
 	walkNumbers("", doc, func(path, value string) {
 		n++
-		require.Contains(t, html, `<data data-field="`+path+`" value="`+value+`">`)
+		isShown := !strings.HasPrefix(path, "compaction.requests_per_scan") // It remains only because JSON is stable.
+		require.Equal(t, isShown, strings.Contains(html, `<data data-field="`+path+`" value="`+value+`">`), path)
 	})
 	require.Greater(t, n, 50)
 }
