@@ -296,7 +296,7 @@ linters:
       - path: _test\.go
         linters: [wrapcheck, unparam, gocritic]
         # Tests report errors instead of wrapping them.
-      - path: internal/(commit|gc|ownership|step|trash)/.*_test\.go
+      - path: internal/(catalog/ownership|commit|gc|step|trash)/.*_test\.go
         linters: [contextcheck]
         # A fixture takes its context through WithContext, and verifies results after that context has ended.
       - path: internal/testing/testenv/

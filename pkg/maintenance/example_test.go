@@ -91,7 +91,7 @@ func ExampleMaintainer_Inspect() {
 
 func ExampleMaintainer_Run_servers() { must(maintain(context.Background())) }
 
-//nolint:errcheck,forbidigo,wrapcheck // The guide shows this function.
+//nolint:errcheck,forbidigo // The guide shows this function.
 func maintain(ctx context.Context) error {
 	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{URI: "http://lakekeeper:8181/catalog", Warehouse: "lake"})
 	if err != nil {
