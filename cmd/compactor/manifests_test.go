@@ -219,7 +219,7 @@ func TestRun_ReportsDisabledSteps(t *testing.T) {
 	steps := f.runOnTable("run").steps(t)
 	require.Len(t, steps, 5)
 	for _, st := range steps[2:] {
-		require.Contains(t, st.Reason, "policy", st.Step)
+		require.Contains(t, st.Reason, "not enabled; ", st.Step)
 	}
 	require.Len(t, snapshotIDs(f.load()), 2)
 }
