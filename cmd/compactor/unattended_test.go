@@ -49,6 +49,7 @@ func TestSelect_IgnoresExcludedAndDroppedTables(t *testing.T) {
 	for _, name := range []string{"broken", "dropped"} {
 		f.ident = table.Identifier{first[0], name}
 		tabletest.AppendFilesInOneCommit(t, f.create(), 5, 1)
+		f.leaveUnfinished()
 	}
 	f.ident = first
 	tabletest.AppendFilesInOneCommit(t, f.create(), 8, 10)
