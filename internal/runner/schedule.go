@@ -41,7 +41,7 @@ func schedule(runs []*tableRun, now time.Time) []*tableRun {
 
 	// A table may be unable to store a hint, and must then be neither always first nor always last.
 	for _, run := range queue {
-		if run.last.Run.IsZero() || run.last.Run.After(now.Add(maxClockSkew)) {
+		if run.last == (attempt{}) || run.last.Run.After(now.Add(maxClockSkew)) {
 			run.last.Run = queue[rand.IntN(len(queue))].last.Run
 		}
 	}

@@ -56,6 +56,17 @@ func TestSchedule_StarvesNoTable(t *testing.T) {
 	require.Less(t, longestWait(50, 1, func(i int) bool { return i > 0 }), 40, "the killer cannot store a hint")
 }
 
+// A precheck has stored the hint of such a table, so its place need not be left to chance.
+func TestSchedule_TableThatWasNeverReachedGoesFirst(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for range 100 {
+		served := &tableRun{last: attempt{Run: now.Add(-time.Hour)}}
+		waiting := &tableRun{last: attempt{State: unfinished}}
+		require.Same(t, waiting, schedule([]*tableRun{served, waiting}, now)[0])
+	}
+}
+
 func TestClaimTimeout_LeavesTimeForOtherTables(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
