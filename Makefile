@@ -74,7 +74,7 @@ test-short: ## Run the tests that need only Go
 	go test -short ./...
 
 # The slowest packages come first, to keep all CPUs busy until the end.
-test_packages := ./cmd/compactor ./internal/engine ./internal/commit ./pkg/claim ./internal/step/... ./internal/gc ./internal/catalog/ownership ./internal/trash ./...
+test_packages := ./cmd/compactor ./internal/testing/interop ./internal/engine ./internal/commit ./pkg/claim/... ./internal/testing/smoke ./internal/store ./...
 
 test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
 	@scripts/setup.sh test
@@ -83,14 +83,14 @@ test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
 test-integration: ## Also run the slow tests and those that need more software
 	@scripts/setup.sh integration
 	@scripts/setup.sh model
-	scripts/test.sh -tags interop $(test_packages)
+	HIDE_SKIPPED=1 scripts/test.sh -tags interop $(test_packages)
 
 # The race detector slows tests down by up to 5x and recompiles all dependencies.
 test-long: ## Run all tests, including long, Spark and race detector tests
 	@scripts/setup.sh integration
 	@scripts/setup.sh spark
 	@scripts/setup.sh model
-	without_race='^compactor/(cmd|internal/(commit|engine|gc|ownership|step|store|streams|trash|testing/(guards|interop))|pkg/maintenance)(/|$$)'; \
+	without_race='^compactor/(cmd|internal/(catalog/ownership|commit|engine|gc|step|store|trash|testing/(guards|interop))|pkg/maintenance)(/|$$)'; \
 	packages=$$(go list -tags long,interop ./...); \
 	scripts/test.sh -tags long,interop,spark -timeout 3h $$(grep -E "$$without_race" <<<"$$packages") -- \
 		-race -tags long,interop $$(grep -vE "$$without_race" <<<"$$packages") -- \

@@ -221,7 +221,7 @@ func TestExpire_RemovesStatistics(t *testing.T) {
 
 // Expiring 490 of 500 snapshots reads each manifest and manifest list once, and deletes in batches.
 func TestExpire_ReadsEachManifestOnce(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	t.Parallel()
 	f := newFixture(t)
 	appendMany(t, f.create(), 489)

@@ -108,13 +108,13 @@ func requireCompactsWithinMemory(t *testing.T, files int, mib int64) {
 
 // Compacting more data than fits in memory stays within 1.3 times --memory.
 func TestMemory_ManyFiles(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	requireCompactsWithinMemory(t, 24, 256)
 }
 
 // A group of four times --memory is sorted within 1.3 times --memory.
 func TestMemory_LargeSort(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	const files = 64
 	f, rows := newBlobFixture(t, files)
 

@@ -92,7 +92,7 @@ func (f *fixture) withLargeFiles() *fixture {
 func isCopy(r *http.Request) bool { return r.Header.Get("X-Amz-Copy-Source") != "" }
 
 func TestServerSideCopy_LargeFiles(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	t.Run("S3", func(t *testing.T) { newLargeFileFixture(t).requireServerSideCopy() })
 	t.Run("Azure", func(t *testing.T) { newAzureFixture(t).withLargeFiles().requireServerSideCopy() })
 }

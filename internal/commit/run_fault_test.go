@@ -70,7 +70,7 @@ func (inj *faultInjector) sweep() iter.Seq2[int, context.Context] {
 		restore := inj.Checkpoint()
 		log := history.MetadataLog(inj.Load().Metadata())
 		inj.older = log[len(log)-1]
-		first, stride := testenv.Stride(inj.T, 17)
+		first, stride := testenv.Stride(inj.T, 29)
 		for n := first + 1; ; n += stride {
 			ctx, stop := context.WithCancelCause(inj.T.Context())
 			inj.mu.Lock()

@@ -82,7 +82,7 @@ func TestGrowth_SkipsGroupUnlessSettingsExplainIt(t *testing.T) {
 
 // Each spilled block has its own copy of the strings, and so has the sort key of each row.
 func TestGrowth_SortThatSpills(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendRepeatedStrings(2, 300_000)
 

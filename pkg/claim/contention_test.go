@@ -126,6 +126,7 @@ func TestContended_Flock(t *testing.T) {
 }
 
 func TestContended_BakeryPeer(t *testing.T) {
+	testenv.Integration(t)
 	dbs := bakeryMesh(t, 3, 18)
 	setWindow(t, 4*time.Second, dbs...)
 	key := keyOf("orders")

@@ -79,6 +79,7 @@ func TestDiscovery_WorksWherePyIcebergDoes(t *testing.T) {
 			return newPyIcebergHome(t, lake, "postgresql+psycopg2://"+address, "s3://"+lake.Bucket, "")
 		},
 		"Hive": func(t *testing.T, lake *testenv.Lake) pyIcebergHome {
+			testenv.Long(t)
 			return newPyIcebergHome(t, lake, testenv.SharedHiveMetastore(t).URI, "", "")
 		},
 		"REST": func(t *testing.T, lake *testenv.Lake) pyIcebergHome {

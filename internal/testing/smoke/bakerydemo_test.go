@@ -38,7 +38,7 @@ func TestBakeryDemo_LosesNoClaimedInsert(t *testing.T) {
 }
 
 func TestBakeryDemo_StopsServersOnInterrupt(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	demo, _ := bakeryDemo(t, testenv.CompactorBinary(t))
 	out, err := demo.StdoutPipe()
 	require.NoError(t, err)

@@ -77,6 +77,7 @@ func TestNewLake_IsolationAndCleanup(t *testing.T) {
 }
 
 func TestLake_SurvivesKill(t *testing.T) {
+	Integration(t)
 	lake := NewLake(t)
 	createTable(t, openCatalog(t, lake, ""), lake)
 

@@ -12,6 +12,7 @@ import (
 )
 
 func TestServers_ListenOnLoopbackOnly(t *testing.T) {
+	Integration(t)
 	for name, start := range map[string]func(testing.TB){
 		"PostgreSQL":  func(tb testing.TB) { NewPostgres(tb, PostgresOptions{}) },
 		"lake":        func(tb testing.TB) { NewLake(tb) },

@@ -85,7 +85,7 @@ func TestServe_SharesServers(t *testing.T) {
 
 // Concurrent test suites each run dev-up.sh, which builds devenv into a shared directory.
 func TestDevUp_RunsConcurrently(t *testing.T) {
-	Integration(t)
+	Long(t)
 	path := filepath.Join(t.TempDir(), "servers.json")
 	state, stop, done := startServe(t, path, 0)
 

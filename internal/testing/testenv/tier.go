@@ -19,3 +19,11 @@ func Integration(tb testing.TB) {
 		tb.Skip("runs in make test-integration")
 	}
 }
+
+// Long limits a test to "make test-long", because it is slow and a faster test covers the common case.
+func Long(tb testing.TB) {
+	tb.Helper()
+	if !FullSweeps || testing.Short() {
+		tb.Skip("runs in make test-long")
+	}
+}

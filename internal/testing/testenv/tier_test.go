@@ -13,7 +13,7 @@ import (
 )
 
 func TestTiers_SecondTierRunsOnlyTheRemainingTests(t *testing.T) {
-	SkipIfShort(t)
+	Integration(t)
 	const header = `package p; import ("os"; "testing")
 		func fast(t *testing.T) { t.Log("ran " + t.Name()) }
 		func slow(t *testing.T) { if os.Getenv("TIER") != "second" { t.Skip() }; fast(t) }

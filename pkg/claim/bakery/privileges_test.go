@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -39,6 +40,7 @@ func (m *mesh) useInstallerRole(tb testing.TB, role string) {
 
 // PostgreSQL 16 and later let ordinary roles create subscriptions.
 func TestInstall_WithoutSuperuser(t *testing.T) {
+	testenv.Integration(t)
 	m := newUninstalledMesh(t, 3, 18)
 	m.useInstallerRole(t, "installer")
 	report, err := bakery.Install(t.Context(), m.plan)
@@ -86,6 +88,7 @@ func TestInstall_SecondInstallerNeedsOwnerRole(t *testing.T) {
 // The role that nodes use to connect to each other needs only REPLICATION. When a superuser
 // installs, that role's password stays out of the server log, even if the installation fails.
 func TestInstall_DedicatedReplicationRole(t *testing.T) {
+	testenv.Integration(t)
 	m := newUninstalledMesh(t, 2, 15)
 	admin := open(t, m.server.DSN("postgres"))
 	mustExec(t, admin, "ALTER SYSTEM SET log_statement = 'all'")

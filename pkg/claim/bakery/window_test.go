@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim/bakery"
 )
 
@@ -29,6 +30,7 @@ func (m *mesh) installWindow(t *testing.T, window time.Duration) error {
 }
 
 func TestInstall_ChangesWindowSafely(t *testing.T) {
+	testenv.Integration(t)
 	t.Parallel()
 	m := newMesh(t, 2, 18)
 	require.Equal(t, []string{"00:00:20", "00:00:20"}, m.windows(t))
