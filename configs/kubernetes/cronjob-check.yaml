@@ -1,4 +1,4 @@
-# Checks every table daily for missing and corrupt files. cronjob.yaml explains
+# Checks every table daily for missing files and corrupt metadata. cronjob.yaml explains
 # the settings. Use the same image in both files.
 apiVersion: batch/v1
 kind: CronJob

@@ -29,7 +29,7 @@ jobs:
   hourly:
     schedule: "17 * * * *"
     args: [run, --all, --parallel=2, --max-duration=50m]
-  # Finds missing and corrupt files.
+  # Finds missing files and corrupt metadata.
   check:
     schedule: "43 3 * * *"
     args: [check, --all]
