@@ -11,7 +11,7 @@ MERGE_COUNT = 100  # The default of commit.manifest.min-count-to-merge.
 
 
 def append_files(table, count, evolve_schema=False):
-    """Commits one empty file at a time and merges manifests periodically."""
+    """Commits one sparse file at a time and merges manifests periodically."""
     files, manifests = [], []
     for file in table.imaginary_files((i // 1000 for i in range(count)), 4 << 20):
         if evolve_schema and files:
@@ -19,7 +19,7 @@ def append_files(table, count, evolve_schema=False):
         if len(manifests) == MERGE_COUNT:
             manifests = [table.manifest(files, synthetic.EXISTING, range(1, table.sequence))]
 
-        table.write(file.path)
+        table.write(file.path, size=file.size)
         files.append(file)
         manifests.append(table.manifest([file]))
         table.commit(manifests)

@@ -14,15 +14,19 @@ WIDTH, MANIFEST_ENTRIES, FILES_PER_PARTITION, DELETED_FILES = 12, 5000, 100, 100
 WORKER_FILES, ROWS_PER_FILE = 10, 100
 WORKER_ROWS = rows.query(WORKER_FILES * ROWS_PER_FILE, 1)
 MEMORY = ("--memory", "1GiB")
+SIZES = (50_000, 500_000, 5_000_000)
 LAYOUTS = ("clustered", "scattered", "unpartitioned")
 
 
-def write_manifests(table, files):
+def write_manifests(table, files, on_disk=False):
     while batch := list(itertools.islice(files, MANIFEST_ENTRIES)):
+        if on_disk:
+            for file in batch:
+                table.write(file.path, size=file.size)
         yield table.manifest(batch)
 
 
-def generate(source, layout, entries):
+def generate(source, layout, entries, on_disk):
     table = synthetic.Table(source.directory / "t", WIDTH, partitioned=layout != "unpartitioned")
     count = max(1, entries // FILES_PER_PARTITION)
     # With a prime stride, every manifest spans the whole range of partitions.
@@ -35,7 +39,7 @@ def generate(source, layout, entries):
     first = table.manifest(deleted)
     table.commit([first])
 
-    live = list(write_manifests(table, table.imaginary_files(partitions, 4 << 20)))
+    live = list(write_manifests(table, table.imaginary_files(partitions, 4 << 20), on_disk))
     table.commit([first, *live])
     table.commit([*live, table.manifest(deleted, synthetic.DELETED, [1] * len(deleted))], "delete")
     table.register(source)
@@ -100,7 +104,7 @@ def expire(row, source, entries):
     row.compactor(source, "expire", "--use-trash=false", *MEMORY, "db.t")
     expect("snapshots", len(source.metadata()["snapshots"]), 1)
     expect("data files", source.count_files(), entries)
-    expect("expired files on disk", len(data_files_on_disk(source)), 0)
+    expect("data files on disk", len(data_files_on_disk(source)), entries)
     return f"{DELETED_FILES} data files deleted"
 
 
@@ -129,9 +133,11 @@ def main():
     jobs = [JOBS[name] for name in selected if name != "worker"]
     report = harness.Report(["Job", "Layout", "Entries"])
 
-    for layout, (title, job), entries in itertools.product(layouts, jobs, harness.sizes(50_000, 500_000, 5_000_000)):
-        source = harness.Input(f"{layout}-{entries}", generate, layout, entries)
-        report.add([title, layout, f"{entries:,}"], job, source, entries)
+    for layout, (title, job) in itertools.product(layouts, jobs):
+        on_disk = job is expire  # Expiration confirms that the live files exist, and millions could exhaust the inodes.
+        for entries in harness.sizes(*(SIZES[:-1] if on_disk else SIZES)):
+            source = harness.Input(f"{layout}-{entries}{'-on-disk' if on_disk else ''}", generate, layout, entries, on_disk)
+            report.add([title, layout, f"{entries:,}"], job, source, entries)
 
     if "worker" in selected:
         for entries in harness.sizes(1000, 1_000_000):

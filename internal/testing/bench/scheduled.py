@@ -21,7 +21,7 @@ def generate(source):
     large = list(table.imaginary_files([0] * LARGE_FILES, 512 << 20))
     arriving = table.imaginary_files([0] * (DAYS * RUNS_PER_DAY * arrivals.FILES_PER_COMMIT), 1 << 20)
     for file in large:
-        table.write(file.path)
+        table.write(file.path, size=file.size)
     current = table.manifest(large)
     table.commit([current])
 

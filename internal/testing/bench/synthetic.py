@@ -29,7 +29,7 @@ BLOCK_RECORDS = 128  # About 64 kB of manifest entries, the block size of Iceber
 BOUND_ENCODERS = {"int": struct.Struct("<i").pack, "long": struct.Struct("<q").pack, "double": struct.Struct("<d").pack, "string": str.encode}
 encode_int = BOUND_ENCODERS["int"]
 
-DataFile = collections.namedtuple("DataFile", "path partition rows record")
+DataFile = collections.namedtuple("DataFile", "path partition rows record size", defaults=[None])  # Only imaginary_files sets the size.
 Manifest = collections.namedtuple("Manifest", "files rows record")  # The counts are of live data files.
 
 
@@ -124,13 +124,14 @@ class Table:
         fields.append(last | {"id": last["id"] + 1, "name": f"column_{last['id']}"})
         self.schemas.append({"type": "struct", "schema-id": len(self.schemas), "fields": fields})
 
-    def write(self, path, content=b""):
-        """Writes a file that is as old as the table, and returns its location."""
+    def write(self, path, content=b"", size=None):
+        """Writes a file that is as old as the table, and returns its location. A size extends it to a sparse file."""
         name = f"{self.directory}/{path}"
         if not os.path.isdir(parent := os.path.dirname(name)):
             os.makedirs(parent)
         with open(name, "wb") as file:
             file.write(content)
+            file.truncate(size)
         os.utime(name, (self.created, self.created))
         return f"{self.location}/{path}"
 
@@ -165,11 +166,11 @@ class Table:
             column_sizes = [round(size / len(types) * random.uniform(0.8, 1.2)) for _ in types]
             count = sum(column_sizes) // 50
             bounds = [(marker, marker), *(sorted([random_value(kind), random_value(kind)]) for kind in types[1:])]
-            variants.append((count, metrics(types, count, sum(column_sizes), column_sizes, bounds).split(encode_int(marker))))
+            variants.append((count, sum(column_sizes), metrics(types, count, sum(column_sizes), column_sizes, bounds).split(encode_int(marker))))
 
         for i, part in enumerate(parts):
-            count, pieces = variants[i % len(variants)]
-            yield self._data_file(partition_of(part), count, encode_int(part).join(pieces))
+            count, exact_size, pieces = variants[i % len(variants)]
+            yield self._data_file(partition_of(part), count, encode_int(part).join(pieces))._replace(size=exact_size)
 
     def identical_files(self, partitions, size):
         """Yields a file of exactly the given size for each partition value, without writing it."""
