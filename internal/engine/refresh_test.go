@@ -29,8 +29,6 @@ func TestRefresh_Incremental(t *testing.T) {
 	}
 	plan := e.plan(planner.Options{})
 	require.Len(t, plan.Groups, 3)
-	reads := plan.Loader.ManifestsRead()
-	require.Equal(t, 8, reads)
 
 	// The first group is committed. Another writer then appends and deletes rows.
 	r := New(Options{})
@@ -46,7 +44,8 @@ func TestRefresh_Incremental(t *testing.T) {
 
 	plan.RemoveGroups(plan.Groups[:1])
 	ids := []string{plan.Groups[0].ID, plan.Groups[1].ID}
-	next, err := tableplan.Refresh(t.Context(), e.Load(), plan)
+	tbl, reads := localtable.CountManifestReads(e.Load())
+	next, err := tableplan.Refresh(t.Context(), tbl, plan)
 	require.NoError(t, err)
 	require.Len(t, next.Groups, 2)
 	assert.Equal(t, ids, []string{next.Groups[0].ID, next.Groups[1].ID})
@@ -54,12 +53,12 @@ func TestRefresh_Incremental(t *testing.T) {
 	assert.Empty(t, next.Skipped)
 	assert.Len(t, next.Groups[0].Files[0].Applied.Entries(), 1, "the new delete file applies")
 	assert.Empty(t, plan.Groups[0].Files[0].Applied.Entries(), "the original plan is unchanged")
-	assert.Equal(t, 12, next.Loader.ManifestsRead()-reads, "8 rewritten manifests, plus one each for outputs, removals, the append and the delete")
+	assert.Equal(t, 12, reads(), "8 rewritten manifests, plus one each for outputs, removals, the append and the delete")
 
-	readsAfterRefresh := next.Loader.ManifestsRead()
-	_, err = tableplan.Refresh(t.Context(), e.Load(), next)
+	tbl, reads = localtable.CountManifestReads(e.Load())
+	_, err = tableplan.Refresh(t.Context(), tbl, next)
 	require.NoError(t, err)
-	assert.Equal(t, readsAfterRefresh, next.Loader.ManifestsRead())
+	assert.Zero(t, reads())
 
 	results, err = r.Rewrite(t.Context(), e.Load(), tableio.New(), next.Groups)
 	require.NoError(t, err)

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
@@ -24,7 +23,6 @@ type manifestCache struct {
 	parsed     map[string][]*Entry
 	referenced map[string][]string // position delete file → the data files it references
 	checked    *checkedManifests
-	reads      atomic.Int32 // number of manifests read from storage
 }
 
 func newManifestCache() *manifestCache {

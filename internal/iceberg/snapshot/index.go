@@ -85,8 +85,8 @@ func newIndex(tbl *table.Table, o SurveyOptions) (*index, error) {
 	return x, nil
 }
 
-// update adds the manifests of a snapshot that the index lacks, and returns their number.
-func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) (int, error) {
+// update adds the manifests of a snapshot that the index lacks.
+func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) error {
 	var data, deletes []bufferedManifest
 	for _, m := range manifests {
 		switch {
@@ -98,19 +98,19 @@ func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Re
 		}
 	}
 	if len(data)+len(deletes) == 0 {
-		return 0, nil
+		return nil
 	}
 	if err := x.evict(manifests); err != nil {
-		return 0, err
+		return err
 	}
 
 	// Data files come first, because their paths decide whether the bounds of deletes can be trusted.
 	x.writtenAt = writeTimes(tbl)
 	add := func(ctx context.Context, _ int, m bufferedManifest) error { return x.add(ctx, tbl, reader, m.file) }
 	if err := manifest.ForEach(ctx, data, add); err != nil {
-		return 0, err
+		return err
 	}
-	return len(data) + len(deletes), manifest.ForEach(ctx, deletes, add)
+	return manifest.ForEach(ctx, deletes, add)
 }
 
 // bufferedManifest makes manifest.ForEach account for the block of entries that add holds.
@@ -372,7 +372,7 @@ func (x *index) mayApplyToPruned(h *header) bool {
 // keep the deletes of a matching partition in the table forever.
 func (x *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest.Reader, all []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
 	needed := x.withoutPruned(all)
-	if _, err := x.update(ctx, tbl, reader, needed); err != nil || len(x.pruned) == 0 {
+	if err := x.update(ctx, tbl, reader, needed); err != nil || len(x.pruned) == 0 {
 		return needed, err
 	}
 	if keeps, err := x.pruningKeepsDeletes(); err != nil || !keeps {
@@ -382,8 +382,7 @@ func (x *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest
 	// Start over, because the headers of deletes depend on the paths of all data files.
 	x.pruned = nil
 	clear(x.manifests)
-	_, err := x.update(ctx, tbl, reader, all)
-	return all, err
+	return all, x.update(ctx, tbl, reader, all)
 }
 
 // pruningKeepsDeletes reports whether a partition with matching files has a delete that may apply to a

@@ -85,7 +85,6 @@ func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.
 	parsed := make([][]*Entry, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
 		parsed[i], err = loadCached(cache, cache.parsed, cacheKey(m), func() (entries []*Entry, err error) {
-			cache.reads.Add(1)
 			err = visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
 				entries = append(entries, e)
 				return nil
@@ -146,11 +145,9 @@ func (l *Loader) loadBatch(ctx context.Context, tbl *table.Table, reader manifes
 }
 
 func (l *Loader) selectBatch(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) ([]*selection, error) {
-	read, err := l.batch.index.update(ctx, tbl, reader, manifests)
-	if err != nil {
+	if err := l.batch.index.update(ctx, tbl, reader, manifests); err != nil {
 		return nil, err
 	}
-	l.cache.reads.Add(int32(read))
 	return l.batch.selectAll(ctx, tbl.CurrentSnapshot().SequenceNumber, manifests)
 }
 
@@ -183,6 +180,3 @@ func (l *Loader) Watch(files []iceberg.DataFile) {
 
 // IsBatch reports whether the snapshots hold only a part of the table.
 func (l *Loader) IsBatch() bool { return l.batch != nil }
-
-// ManifestsRead returns the number of manifests that l has read.
-func (l *Loader) ManifestsRead() int { return int(l.cache.reads.Load()) }

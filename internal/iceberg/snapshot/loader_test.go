@@ -29,12 +29,17 @@ func TestLoad_ReadsEachManifestOnce(t *testing.T) {
 	second, err := loader.Load(t.Context(), tbl, LoadOptions{SmallBytes: 1 << 20})
 	require.NoError(t, err)
 
-	assert.Equal(t, 3, loader.ManifestsRead())
 	assert.Equal(t, tbl.CurrentSnapshot().SnapshotID, second.ID)
 	assert.Same(t, first.Data[0], second.ByPath[first.Data[0].Path()])
 	bytes := first.Data[0].File.FileSizeBytes() + first.Data[1].File.FileSizeBytes()
-	want := Totals{Files: 2, SmallFiles: 2, Bytes: bytes, SmallBytes: bytes, Rows: 20, DeleteFiles: 1, EqualityFiles: 1, EqualityRecords: 2}
+	want := Totals{Files: 2, SmallFiles: 2, Bytes: bytes, Rows: 20, EqualityFiles: 1, EqualityRecords: 2}
 	assert.Equal(t, want, second.Live)
+
+	e.AppendSeries(20, 10)
+	appended, reads := localtable.CountManifestReads(e.Load())
+	_, err = loader.Load(t.Context(), appended, LoadOptions{})
+	require.NoError(t, err)
+	assert.Equal(t, 1, reads())
 
 	_, err = loader.Load(t.Context(), tbl, LoadOptions{MaxEntries: 2})
 	require.ErrorIs(t, err, ErrTooLarge)

@@ -6,11 +6,8 @@ import (
 
 // Totals counts the live files of a table.
 type Totals struct {
-	Files, SmallFiles, DeleteFiles int
-	Bytes, Rows                    int64
-	// SmallBytes is the total size of small files. DeletedRows counts the records of position
-	// deletes and deletion vectors, and may count a row more than once.
-	SmallBytes, DeletedRows int64
+	Files, SmallFiles int
+	Bytes, Rows       int64
 	// EqualityFiles and EqualityRecords count equality delete files and their keys. A key can match
 	// any number of rows.
 	EqualityFiles   int
@@ -25,23 +22,18 @@ func (t *Totals) count(df iceberg.DataFile, smallBytes int64) {
 	case iceberg.EntryContentData:
 		t.add(Totals{Files: 1, Bytes: size, Rows: df.Count()})
 		if size < smallBytes {
-			t.add(Totals{SmallFiles: 1, SmallBytes: size})
+			t.SmallFiles++
 		}
-	case iceberg.EntryContentPosDeletes:
-		t.add(Totals{DeleteFiles: 1, DeletedRows: df.Count()})
-	default:
-		t.add(Totals{DeleteFiles: 1, EqualityFiles: 1, EqualityRecords: df.Count()})
+	case iceberg.EntryContentEqDeletes:
+		t.add(Totals{EqualityFiles: 1, EqualityRecords: df.Count()})
 	}
 }
 
 func (t *Totals) add(o Totals) {
 	t.Files += o.Files
 	t.SmallFiles += o.SmallFiles
-	t.DeleteFiles += o.DeleteFiles
 	t.Bytes += o.Bytes
 	t.Rows += o.Rows
-	t.SmallBytes += o.SmallBytes
-	t.DeletedRows += o.DeletedRows
 	t.EqualityFiles += o.EqualityFiles
 	t.EqualityRecords += o.EqualityRecords
 }

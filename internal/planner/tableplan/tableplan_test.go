@@ -120,7 +120,7 @@ func TestPlan_EmptyPlanReasons(t *testing.T) {
 	assert.Empty(t, p.Groups)
 	assert.Contains(t, p.Reason, "no partition has 5 or more small files")
 	assert.Equal(t, tbl.CurrentSnapshot().SnapshotID, p.SnapshotID)
-	assert.Equal(t, snapshot.Totals{Files: 1, SmallFiles: 1, Bytes: p.Live.Bytes, SmallBytes: p.Live.Bytes, Rows: 3}, p.Live)
+	assert.Equal(t, snapshot.Totals{Files: 1, SmallFiles: 1, Bytes: p.Live.Bytes, Rows: 3}, p.Live)
 
 	e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.Delete(t.Context(), iceberg.AlwaysTrue{}, nil)) })
 	assert.Equal(t, "the table has no data files", plan(e, planner.Options{}).Reason)
@@ -196,15 +196,15 @@ func TestReplan_ReadsOnlyNewManifests(t *testing.T) {
 		e.AppendJSON(fmt.Sprintf(`{"id":%d,"s":"a"}`, i))
 	}
 	planned := plan(e, planner.Options{})
-	read := planned.Loader.ManifestsRead()
 	require.Len(t, planned.Groups[0].Files, 6)
 
 	e.AppendJSON(`{"id":100,"s":"b"}`)
-	replanned, err := Replan(t.Context(), e.Load(), planned)
+	tbl, reads := localtable.CountManifestReads(e.Load())
+	replanned, err := Replan(t.Context(), tbl, planned)
 	require.NoError(t, err)
 
 	assert.Len(t, replanned.Groups[0].Files, 7, "the new file is included")
-	assert.Equal(t, read+1, replanned.Loader.ManifestsRead())
+	assert.Equal(t, 1, reads())
 	assert.Len(t, planned.Groups[0].Files, 6, "the original plan is unchanged")
 }
 

@@ -74,7 +74,11 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 
 		// Iceberg Java's conflict detection depends on the operation and the sequence number.
 		p := currentPlan(f)
-		require.EqualValues(t, 3, p.Live.DeletedRows)
+		var deletes planner.ReadCost
+		for _, d := range p.Snapshot.Deletes.All {
+			deletes.Add(d.File)
+		}
+		require.EqualValues(t, 3, deletes.DeletedRows)
 		require.Contains(t, []table.Operation{table.OpDelete, table.OpOverwrite}, f.Load().CurrentSnapshot().Summary.Operation)
 		require.Equal(t, p.SequenceNumber, p.Snapshot.Deletes.All[0].Sequence)
 	}
