@@ -16,10 +16,9 @@ import (
 	"compactor/internal/planner"
 )
 
-// CheckResult holds the totals of a successful row count check, and the snapshot they are valid for.
+// CheckResult identifies the snapshot for which a row count check has passed.
 type CheckResult struct {
-	SnapshotID, SequenceNumber   int64
-	RowsIn, RowsDeleted, RowsOut int64
+	SnapshotID, SequenceNumber int64
 	// UnusedDeletes are the delete files that apply to no data file after the commit.
 	UnusedDeletes []iceberg.DataFile
 }
@@ -61,21 +60,9 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner
 		return checked, err
 	}
 
-	for _, res := range results {
-		if res.Err == nil {
-			checked.add(res)
-		}
-	}
-
 	unused := unusedDeleteFinder{live: planned.Snapshot, rewritten: rewritten, storage: storage, outputSequence: checked.SequenceNumber}
 	checked.UnusedDeletes, err = unused.find(ctx)
 	return checked, err
-}
-
-func (c *CheckResult) add(res Result) {
-	c.RowsIn += res.RowsIn
-	c.RowsDeleted += res.RowsDeleted
-	c.RowsOut += res.RowsOut
 }
 
 // checkGroups counts the rows of each group and verifies its values if necessary. It finishes all

@@ -144,7 +144,7 @@ func TestEqualityDeletes_DroppedColumn(t *testing.T) {
 
 			out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
-			assert.EqualValues(t, 3, out.check.RowsDeleted)
+			assert.EqualValues(t, 3, sumRows(out.results).RowsDeleted)
 			_, deletes := e.Files()
 			assert.Empty(t, deletes)
 		})

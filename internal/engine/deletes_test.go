@@ -33,7 +33,7 @@ func TestPositionDeletes_CountedOnce(t *testing.T) {
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
-	assert.EqualValues(t, 3, out.check.RowsDeleted)
+	assert.EqualValues(t, 3, sumRows(out.results).RowsDeleted)
 	assert.Len(t, out.check.UnusedDeletes, 2)
 	_, deletes := e.Files()
 	assert.Empty(t, deletes)
@@ -52,7 +52,7 @@ func TestEqualityDeletes_IgnoreNewerFiles(t *testing.T) {
 
 	out := e.compactAndCompare(planner.Options{}, Options{})
 
-	assert.EqualValues(t, 3, out.check.RowsDeleted)
+	assert.EqualValues(t, 3, sumRows(out.results).RowsDeleted)
 	data, deletes := e.Files()
 	assert.Len(t, data, 1)
 	assert.Empty(t, deletes)
@@ -109,7 +109,7 @@ func TestRewrite_MixedDeleteTypes(t *testing.T) {
 			data, deletes := e.Files()
 			assert.Len(t, data, 3)
 			assert.Empty(t, deletes, "including the delete file of partition zzz, which has no data")
-			assert.EqualValues(t, 24-before, out.check.RowsDeleted)
+			assert.EqualValues(t, 24-before, sumRows(out.results).RowsDeleted)
 		})
 	}
 }
@@ -129,7 +129,7 @@ func TestRewrite_DeleteThresholds(t *testing.T) {
 
 	o.DeleteRatioThreshold = 0.2
 	out := e.compactAndCompare(o, Options{})
-	assert.EqualValues(t, 2, out.check.RowsDeleted)
+	assert.EqualValues(t, 2, sumRows(out.results).RowsDeleted)
 	_, deletes := e.Files()
 	assert.Empty(t, deletes)
 }

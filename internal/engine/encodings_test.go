@@ -91,7 +91,7 @@ func TestFixedLengthDeltas_InEqualityDeletes(t *testing.T) {
 	})
 
 	out := e.compact(planner.Options{}, Options{Verify: true})
-	assert.EqualValues(t, 30, out.check.RowsDeleted)
+	assert.EqualValues(t, 30, sumRows(out.results).RowsDeleted)
 }
 
 // When a compressed page is marked as uncompressed, iceberg-go reads the compressed bytes as

@@ -231,7 +231,7 @@ func TestRewrite_JavaDeletionVectors(t *testing.T) {
 
 	out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 
-	assert.EqualValues(t, 10, out.check.RowsDeleted)
+	assert.EqualValues(t, 10, sumRows(out.results).RowsDeleted)
 	rows := strings.Join(e.rows(), "\n")
 	for _, id := range []int{1, 3, 5, 7, 9, 1000, 1100, 1200, 2050, 2150} {
 		assert.NotContains(t, rows, fmt.Sprintf("id=%d/", id))

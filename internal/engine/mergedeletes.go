@@ -42,8 +42,6 @@ type DeleteRewrite struct {
 	Merged, Added []iceberg.DataFile
 	// Skipped lists the delete files that prevented a merge, because they are missing, corrupt or unsupported.
 	Skipped []SkippedFile
-	// Rows is the number of records in Added.
-	Rows int64
 	// Remaining is the number of merges deferred to a later call.
 	Remaining int
 
@@ -197,7 +195,6 @@ func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.Dat
 	for _, df := range added {
 		d.sequence[df.FilePath()] = sequence
 		d.Added = append(d.Added, df)
-		d.Rows += df.Count()
 	}
 }
 

@@ -178,7 +178,7 @@ func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
 
 			assert.Len(t, d.Merged, 7)
 			assert.Len(t, d.Added, files)
-			assert.EqualValues(t, 7, d.Rows)
+			assert.EqualValues(t, 7, countRecords(d.Added))
 			_, deletes := e.Files()
 			assert.Len(t, deletes, files)
 
@@ -193,7 +193,7 @@ func TestRewriteDeletes_MergesPositionDeletes(t *testing.T) {
 			e.DeleteByColumn(1, `{"id":3}`)
 			require.Len(t, e.rows(), 52)
 			out := e.compactAndCompare(planner.Options{}, Options{})
-			assert.EqualValues(t, 8, out.check.RowsDeleted)
+			assert.EqualValues(t, 8, sumRows(out.results).RowsDeleted)
 			_, deletes = e.Files()
 			assert.Empty(t, deletes)
 		})
@@ -219,7 +219,7 @@ func TestRewriteDeletes_ConvertsToVectors(t *testing.T) {
 
 	e.DeleteByColumn(1, `{"id":3}`)
 	out := e.compactAndCompare(planner.Options{}, Options{})
-	assert.EqualValues(t, 8, out.check.RowsDeleted)
+	assert.EqualValues(t, 8, sumRows(out.results).RowsDeleted)
 	require.Len(t, data, 6)
 }
 
@@ -242,7 +242,7 @@ func TestRewriteDeletes_AllPartitionTypes(t *testing.T) {
 
 			assert.Len(t, d.Merged, len(data))
 			assert.Len(t, d.Added, len(data)/2, "one delete file per partition")
-			assert.EqualValues(t, len(data), d.Rows)
+			assert.EqualValues(t, len(data), countRecords(d.Added))
 		})
 	}
 }
@@ -317,4 +317,11 @@ func TestRewriteDeletes_RebaseDropsOutdatedVector(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, d.Empty())
 	require.Equal(t, 1, d.Remaining)
+}
+
+func countRecords(files []iceberg.DataFile) (n int64) {
+	for _, df := range files {
+		n += df.Count()
+	}
+	return n
 }

@@ -164,9 +164,9 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 			}
 
 			storage.gets = newBarrier(groups) // The outputs are read back.
-			checked, err := r.Check(t.Context(), tbl, planned, results)
+			_, err = r.Check(t.Context(), tbl, planned, results)
 			require.NoError(t, err)
-			assert.EqualValues(t, 5*groups, checked.RowsOut)
+			assert.EqualValues(t, 5*groups, sumRows(results).RowsOut)
 			storage.assertOpenedOnce(t, 6*groups)
 		})
 	}
@@ -190,10 +190,10 @@ func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
 
 	results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
 	require.NoError(t, err)
-	checked, err := r.Check(t.Context(), tbl, planned, results)
+	_, err = r.Check(t.Context(), tbl, planned, results)
 	require.NoError(t, err)
 
-	assert.EqualValues(t, 4, checked.RowsOut)
+	assert.EqualValues(t, 4, sumRows(results).RowsOut)
 	storage.assertOpenedOnce(t, 6) // Five inputs and the delete file.
 }
 

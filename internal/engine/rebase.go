@@ -61,7 +61,6 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.
 			return rebased, fmt.Errorf("rebase %s: %w", res.Group.Name(), err)
 		}
 
-		rebased.add(*res)
 		for _, f := range res.Group.Files {
 			unused.rewritten[f.Data.FilePath()] = true
 		}

@@ -277,7 +277,7 @@ func TestRewrite_AllRowsDeleted(t *testing.T) {
 
 				out := e.compactAndCompare(planner.Options{}, Options{})
 				require.Len(t, out.results, 1)
-				assert.EqualValues(t, 12, out.check.RowsDeleted)
+				assert.EqualValues(t, 12, sumRows(out.results).RowsDeleted)
 				data, deletes := e.Files()
 				assert.Empty(t, data)
 				assert.Empty(t, deletes)
@@ -305,4 +305,16 @@ func TestRewrite_MeetsTargetSize(t *testing.T) {
 		assert.InDelta(t, float64(target), float64(df.FileSizeBytes()), 0.25*float64(target))
 	}
 	assert.Empty(t, e.plan(planner.Options{TargetFileSize: target}).Groups)
+}
+
+// sumRows adds up the row counts of the successful results.
+func sumRows(results []Result) (sum Result) {
+	for _, res := range results {
+		if res.Err == nil {
+			sum.RowsIn += res.RowsIn
+			sum.RowsDeleted += res.RowsDeleted
+			sum.RowsOut += res.RowsOut
+		}
+	}
+	return sum
 }

@@ -51,7 +51,7 @@ func TestRewrite_SkipsOneFileOfGroup(t *testing.T) {
 	assert.Equal(t, planned.Skipped, SkipReasons(out.results[0].Skipped, error.Error))
 	require.Len(t, out.results[0].Skipped, 1)
 	assert.Equal(t, miscounted.FilePath(), out.results[0].Skipped[0].File.FilePath())
-	assert.EqualValues(t, []int64{10, 6, 4}, []int64{out.check.RowsIn, out.check.RowsDeleted, out.check.RowsOut})
+	assert.EqualValues(t, []int64{10, 6, 4}, []int64{sumRows(out.results).RowsIn, sumRows(out.results).RowsDeleted, sumRows(out.results).RowsOut})
 	assert.Empty(t, out.check.UnusedDeletes, "both delete files apply to the skipped file")
 
 	data, deletes := e.Files()

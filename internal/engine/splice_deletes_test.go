@@ -172,7 +172,7 @@ func TestEqualityDeletes_KeepRowsOfSameCommit(t *testing.T) {
 	})
 
 	out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
-	require.EqualValues(t, 1, out.check.RowsDeleted)
+	require.EqualValues(t, 1, sumRows(out.results).RowsDeleted)
 	require.Contains(t, strings.Join(e.rows(), "\n"), "s=new")
 }
 
@@ -193,7 +193,7 @@ func TestVerify_ManyUpserts(t *testing.T) {
 			}
 
 			out := e.compactAndCompare(o, Options{Verify: true})
-			assert.EqualValues(t, commits*keys, out.check.RowsDeleted)
+			assert.EqualValues(t, commits*keys, sumRows(out.results).RowsDeleted)
 		})
 	}
 }

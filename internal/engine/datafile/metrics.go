@@ -21,8 +21,6 @@ type Output struct {
 	Spec        iceberg.PartitionSpec
 	Partition   map[int]any
 	SortOrderID int
-	// EqualityIDs makes the file an equality delete file with these key columns.
-	EqualityIDs []int
 	// Modes has the metrics mode of each field, by ID. Other fields have DefaultMode.
 	Modes       map[int]string
 	DefaultMode string
@@ -70,16 +68,9 @@ func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
 		}
 	}
 
-	content := iceberg.EntryContentData
-	if len(o.EqualityIDs) > 0 {
-		content = iceberg.EntryContentEqDeletes
-	}
-	b, err := iceberg.NewDataFileBuilder(o.Spec, content, o.Path, iceberg.ParquetFile, o.Partition, nil, nil, m.Rows, m.Size)
+	b, err := iceberg.NewDataFileBuilder(o.Spec, iceberg.EntryContentData, o.Path, iceberg.ParquetFile, o.Partition, nil, nil, m.Rows, m.Size)
 	if err != nil {
 		return nil, fmt.Errorf("describe output %s: %w", o.Path, err)
-	}
-	if len(o.EqualityIDs) > 0 {
-		b.EqualityFieldIDs(o.EqualityIDs)
 	}
 	return b.ColumnSizes(sizes).ValueCounts(values).NullValueCounts(nulls).NaNValueCounts(nans).
 		LowerBoundValues(lower).UpperBoundValues(upper).SplitOffsets(m.SplitOffsets).SortOrderID(o.SortOrderID).Build(), nil
