@@ -5,15 +5,19 @@ package main
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -59,7 +63,7 @@ func TestBenchMaintenance(t *testing.T) {
 		r := f.runOnTable("orphans", "--max-orphan-ratio", "1", "--grace-period", "0")
 		require.Equal(f.t, 0, r.code, r.stdout+r.stderr)
 	}}, {"iceberg-go", func(f *fixture) {
-		tbl := f.loadThroughProxies()
+		tbl := withWalkDir(f.loadThroughProxies())
 		_, err := tbl.DeleteOrphanFiles(context.Background(), table.WithFilesOlderThan(72*time.Hour))
 		require.NoError(f.t, err)
 	}}}
@@ -175,4 +179,23 @@ func (f *fixture) loadThroughProxies() *table.Table {
 	tbl, err := f.openCatalogWithS3(f.catalog.URL, f.s3.URL).LoadTable(context.Background(), f.ident)
 	require.NoError(f.t, err)
 	return tbl
+}
+
+// withWalkDir adds the listing that iceberg-go's orphan removal needs.
+func withWalkDir(tbl *table.Table) *table.Table {
+	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (iceio.IO, error) {
+		files, err := tableio.Open(ctx, tbl)
+		return walkableFS{files}, err
+	}, nil)
+}
+
+type walkableFS struct{ *store.FS }
+
+func (f walkableFS) WalkDir(root string, visit fs.WalkDirFunc) error {
+	for o, err := range f.List(context.Background(), root) {
+		if err := visit(o.Path, fs.FileInfoToDirEntry(o.FileInfo()), err); err != nil {
+			return err
+		}
+	}
+	return nil
 }

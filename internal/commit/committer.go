@@ -91,7 +91,7 @@ type Committer struct {
 // Begin starts the named step on the branch that tbl presents. The caller must call End.
 func Begin(cfg Config, step string, tbl *table.Table) *Committer {
 	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
-	cfg.Ownership.Catalog, cfg.Ownership.Log = cfg.Catalog, cfg.Log
+	cfg.Ownership.Catalog = cfg.Catalog
 
 	c := &Committer{
 		Result: result.Step{Step: step, Branch: branchview.Label(tbl), SnapshotBefore: history.Head(tbl), SnapshotAfter: history.Head(tbl)},

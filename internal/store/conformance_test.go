@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -63,7 +62,6 @@ func runConformance(t *testing.T, open func(t *testing.T) fixture) {
 		"list":                   testList,
 		"delete":                 testDelete,
 		"special characters":     testSpecialCharacters,
-		"walk":                   testWalk,
 	} {
 		t.Run(name, func(t *testing.T) {
 			target := open(t)
@@ -499,26 +497,4 @@ func testSpecialCharacters(t *testing.T, target fixture, f *store.FS) {
 		_, err = f.Stat(path)
 		require.ErrorIs(t, err, fs.ErrNotExist, name)
 	}
-}
-
-func testWalk(t *testing.T, target fixture, f *store.FS) {
-	root := target.Root + "/walk"
-	for _, name := range []string{"a", "b/c", "b/d"} {
-		require.NoError(t, f.WriteFile(root+"/"+name, []byte(name)))
-	}
-
-	var seen []string
-	require.NoError(t, f.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		require.NoError(t, err)
-		if !d.IsDir() {
-			seen = append(seen, strings.TrimPrefix(path, root+"/"))
-		}
-		return nil
-	}))
-	slices.Sort(seen)
-	require.Equal(t, []string{"a", "b/c", "b/d"}, seen)
-
-	calls := 0
-	require.NoError(t, f.WalkDir(root, func(string, fs.DirEntry, error) error { calls++; return fs.SkipAll }))
-	require.Equal(t, 1, calls)
 }

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// FS accesses files within a context. It implements iceberg-go's FileIO and its
+// FS accesses files within a context. It implements iceberg-go's FileIO and most of its
 // optional interfaces. Once the context is done, every call returns its cause and sends no request.
 type FS struct {
 	ctx       context.Context
@@ -31,7 +31,6 @@ var (
 	_ icebergio.WriteFileIO     = (*FS)(nil)
 	_ icebergio.BulkRemovableIO = (*FS)(nil)
 	_ icebergio.StatIO          = (*FS)(nil)
-	_ icebergio.ListableIO      = (*FS)(nil)
 )
 
 // NewFS returns an FS that is bound to ctx.
@@ -382,43 +381,15 @@ func (f *FS) ListDirs(prefix string) ([]Object, error) {
 	return dirs, PathError("list", prefix, err)
 }
 
-// WalkDir calls fn for root and then for every object under it. It does not visit subdirectories
-// themselves. The walk stops if fn returns fs.SkipAll, or fs.SkipDir for root.
-func (f *FS) WalkDir(root string, fn fs.WalkDirFunc) error {
-	err := fn(root, fs.FileInfoToDirEntry(fileInfo{Object{Path: root}, fs.ModeDir}), nil)
-	if errors.Is(err, fs.SkipDir) || errors.Is(err, fs.SkipAll) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-
-	for o, err := range f.List(f.ctx, root) {
-		if err != nil {
-			return fn(root, nil, err)
-		}
-		if err := fn(o.Path, fs.FileInfoToDirEntry(o.FileInfo()), nil); err != nil {
-			if errors.Is(err, fs.SkipAll) {
-				return nil
-			}
-			return err
-		}
-	}
-	return nil
-}
-
 // FileInfo returns o as an fs.FileInfo.
 func (o Object) FileInfo() fs.FileInfo { return fileInfo{Object: o} }
 
-// fileInfo adapts an Object to fs.FileInfo. The mode is set only for the root of a walk.
-type fileInfo struct {
-	Object
-	mode fs.FileMode
-}
+// fileInfo adapts an Object to fs.FileInfo.
+type fileInfo struct{ Object }
 
 func (i fileInfo) Name() string       { return i.Path[strings.LastIndexByte(i.Path, '/')+1:] }
 func (i fileInfo) Size() int64        { return i.Object.Size }
-func (i fileInfo) Mode() fs.FileMode  { return i.mode | 0o444 }
+func (i fileInfo) Mode() fs.FileMode  { return 0o444 }
 func (i fileInfo) ModTime() time.Time { return i.Object.ModTime }
-func (i fileInfo) IsDir() bool        { return i.mode.IsDir() }
+func (i fileInfo) IsDir() bool        { return false }
 func (i fileInfo) Sys() any           { return nil }

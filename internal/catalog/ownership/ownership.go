@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/iceberg/metadatafile"
@@ -64,7 +63,6 @@ type Catalog interface {
 type Options struct {
 	Catalog Catalog
 	Index   *Index // nil searches the catalog again for every step
-	Log     zerolog.Logger
 
 	// AllowExternallyManaged accepts a location that holds another table format or a version hint.
 	AllowExternallyManaged bool

@@ -73,9 +73,6 @@ func (f *Files) Created() []string {
 // to delete it, except through Remove.
 func (f *Files) Started() []string { return f.journal.paths() }
 
-// BytesWritten returns the number of bytes that were written through f and its views.
-func (f *Files) BytesWritten() int64 { return f.journal.bytes.Load() }
-
 // WriteErr returns the first error of a write, which is the root cause: after it, a Parquet writer may
 // report only that it is closed. It does not include the errors of background uploads.
 func (f *Files) WriteErr() error { return f.journal.firstErr() }

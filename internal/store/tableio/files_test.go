@@ -66,7 +66,6 @@ func TestFiles_RemovesOnlyWhatItCreated(t *testing.T) {
 	require.NoError(t, write(t.Context(), t, files, tbl, "s3://bucket/a"))
 	require.NoError(t, write(t.Context(), t, part, tbl, "s3://bucket/b"))
 	require.Equal(t, []string{"s3://bucket/a", "s3://bucket/b"}, files.Created())
-	require.EqualValues(t, 3, part.BytesWritten())
 
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -5,13 +5,11 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 )
 
 // journal records the writes of a Files. It is safe for concurrent use.
 type journal struct {
 	parent *journal // also records the paths; nil unless this is the journal of a part
-	bytes  atomic.Int64
 
 	mu        sync.Mutex
 	order     []string

@@ -78,7 +78,6 @@ func (s *Storage) WriteFile(name string, p []byte) error {
 	if err != nil {
 		return err
 	}
-	s.files.journal.bytes.Add(int64(len(p)))
 	return base.WriteFile(name, p) //nolint:wrapcheck // The object store adds the path.
 }
 
@@ -111,7 +110,7 @@ func (s *Storage) Remove(name string) error {
 	return nil
 }
 
-// writer is an open file that reports its bytes and errors to a journal.
+// writer is an open file that reports its errors to a journal.
 type writer struct {
 	files      *Files
 	file       iceio.FileWriter
@@ -153,7 +152,6 @@ func (w *writer) finish() error {
 
 func (w *writer) count(n int64, err error) error {
 	w.size += n
-	w.files.journal.bytes.Add(n)
 	if err != nil {
 		return w.files.journal.fail(store.PathError("write", w.path, err))
 	}
