@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 	"time"
 
@@ -58,33 +59,20 @@ func logPlannedDelete(log zerolog.Logger, path string) {
 
 // filterExisting returns the paths that exist, in order.
 func filterExisting(ctx context.Context, files *store.FS, paths []string) ([]string, error) {
-	found := make([]bool, len(paths))
-	err := parallel.ForEach(ctx, parallel.Requests, paths, func(_ context.Context, i int, p string) (err error) {
-		if found[i], err = files.Exists(p); err != nil {
-			return fmt.Errorf("stat %s: %w", p, err)
-		}
-		return nil
-	})
+	_, missing, err := statFiles(ctx, files, paths)
 	if err != nil {
 		return nil, fmt.Errorf("find remaining files: %w", err)
 	}
-
-	var out []string
-	for i, p := range paths {
-		if found[i] {
-			out = append(out, p)
-		}
-	}
-	return out, nil
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return missing[path] }), nil
 }
 
-// lookUp returns the sizes of the files at paths, and the paths that are definitely missing. It serves only
-// reports, so a file whose request fails is in neither result.
-func lookUp(ctx context.Context, files *store.FS, paths []string) (sizes fileSizes, missing map[string]bool) {
+// statFiles returns the sizes of the files at paths, and the paths that are definitely missing. It stops at the
+// first request that fails, and returns what it has found until then.
+func statFiles(ctx context.Context, files *store.FS, paths []string) (sizes fileSizes, missing map[string]bool, err error) {
 	sizes = fileSizes{}
 	missing = map[string]bool{}
 	var mu sync.Mutex
-	_ = parallel.ForEach(ctx, parallel.Requests, paths, func(ctx context.Context, _ int, path string) error {
+	err = parallel.ForEach(ctx, parallel.Requests, paths, func(ctx context.Context, _ int, path string) error {
 		o, err := files.WithContext(ctx).Describe(path)
 		mu.Lock()
 		defer mu.Unlock()
@@ -92,8 +80,9 @@ func lookUp(ctx context.Context, files *store.FS, paths []string) (sizes fileSiz
 			sizes[path] = o.Size
 		} else if errors.Is(err, fs.ErrNotExist) {
 			missing[path] = true
+			return nil
 		}
-		return nil
+		return err
 	})
-	return sizes, missing
+	return sizes, missing, err
 }

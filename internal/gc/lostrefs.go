@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,13 +41,11 @@ type namedRef struct {
 // refState returns the snapshots and refs of v. If the table's maximum ref age is
 // invalid, no ref is considered past its maximum age.
 func (v *loggedVersion) refState() *refState {
-	snapshots := v.TableSnapshots()
-	byID := history.ByID(snapshots)
 	maxAge, err := MaxRefAge(v.Properties)
-	out := &refState{snapshots: history.IDs(snapshots), refs: map[string]namedRef{}}
+	out := &refState{snapshots: history.IDs(v.TableSnapshots()), refs: map[string]namedRef{}}
 	for refName, ref := range v.Refs {
 		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: v.Path}
-		if s := byID[ref.SnapshotID]; s != nil {
+		if s := v.byID[ref.SnapshotID]; s != nil {
 			entry.manifestList = s.ManifestList
 			entry.pastMaxAge = err == nil && refName != table.MainBranch && time.Now().UnixMilli()-s.TimestampMs > *cmp.Or(ref.MaxRefAgeMs, &maxAge)
 		}
@@ -203,5 +202,5 @@ func MaxRefAge(props iceberg.Properties) (int64, error) {
 		}
 		return n, nil
 	}
-	return int64(^uint64(0) >> 1), nil
+	return math.MaxInt64, nil
 }

@@ -134,11 +134,11 @@ func (s *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
 	if len(s.unanswered) > 0 {
 		return false // This run may have deleted them.
 	}
-	if _, missing := lookUp(ctx, s.storage, paths[:1]); len(missing) == 0 {
+	if _, missing, _ := statFiles(ctx, s.storage, paths[:1]); len(missing) == 0 {
 		return false
 	}
 
-	_, missing := lookUp(ctx, s.storage, paths[1:])
+	_, missing, _ := statFiles(ctx, s.storage, paths[1:]) // A failure only makes the counts inexact.
 	missing[paths[0]] = true
 	s.batch = slices.DeleteFunc(s.batch, func(o result.OrphanFile) bool {
 		if missing[o.Path] {

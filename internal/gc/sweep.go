@@ -271,7 +271,7 @@ func (s *sweep) measure(ctx context.Context, b *batch) {
 
 	n := min(len(b.paths), s.lookups)
 	s.lookups -= n
-	sizes, missing := lookUp(ctx, s.storage, b.paths[:n])
+	sizes, missing, _ := statFiles(ctx, s.storage, b.paths[:n]) // A failure only makes the counts inexact.
 	maps.Copy(b.sizes, sizes)
 	b.paths = slices.DeleteFunc(b.paths, func(path string) bool { return missing[path] })
 }
