@@ -14,6 +14,7 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
@@ -72,7 +73,7 @@ func (src *source) readLists(ctx context.Context, snapshots []*table.Snapshot) i
 
 func (src *source) readList(s *table.Snapshot, encrypted bool) manifestList {
 	subject := Finding{FileType: ManifestList, File: s.ManifestList, AddedBy: src.info.describeSnapshot(s.SnapshotID)}
-	if rows, err := strconv.ParseInt(summaryValue(s, "total-records"), 10, 64); err == nil {
+	if rows, err := strconv.ParseInt(history.Summary(s).Properties["total-records"], 10, 64); err == nil {
 		subject.Rows = &rows
 	}
 	failed := func(f Finding) manifestList {

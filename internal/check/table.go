@@ -55,16 +55,16 @@ func (t *tableInfo) describeSnapshot(id int64) *Snapshot {
 
 // describeEngine returns the name of the engine that wrote a snapshot, with its version if that is known, or "".
 func describeEngine(s *table.Snapshot) string {
-	switch {
-	case summaryValue(s, "engine-name") != "":
-		return strings.TrimSpace(summaryValue(s, "engine-name") + " " + summaryValue(s, "engine-version"))
-	case summaryValue(s, "flink.job-id") != "":
+	switch summary := history.Summary(s).Properties; {
+	case summary["engine-name"] != "":
+		return strings.TrimSpace(summary["engine-name"] + " " + summary["engine-version"])
+	case summary["flink.job-id"] != "":
 		return "flink"
-	case summaryValue(s, "spark.app.id") != "":
+	case summary["spark.app.id"] != "":
 		return "spark"
-	case summaryValue(s, "trino_query_id") != "":
+	case summary["trino_query_id"] != "":
 		return "trino"
-	case summaryValue(s, "kafka.connect.commit-id") != "":
+	case summary["kafka.connect.commit-id"] != "":
 		return "kafka-connect"
 	}
 	return ""
@@ -74,13 +74,6 @@ func describeEngine(s *table.Snapshot) string {
 func (t *tableInfo) isRewrite(id int64) bool {
 	s := t.snapshots[id]
 	return s != nil && s.Summary != nil && history.PreservesRows(s.Summary) && s.ParentSnapshotID != nil && t.snapshots[*s.ParentSnapshotID] != nil
-}
-
-func summaryValue(s *table.Snapshot, key string) string {
-	if s.Summary == nil {
-		return ""
-	}
-	return s.Summary.Properties[key]
 }
 
 // specOf returns the partition spec of a data file. It returns nil for an unsupported spec or a delete file.

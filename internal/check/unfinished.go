@@ -68,7 +68,7 @@ func selectBroken(meta table.Metadata, d Damage, mustExpire func(*table.Snapshot
 				break
 			}
 			keep[s.SnapshotID] = true
-			isBeforeRepair = isBeforeRepair || summaryValue(s, KeyFilesPutBack) != ""
+			isBeforeRepair = isBeforeRepair || history.Summary(s).Properties[KeyFilesPutBack] != ""
 		}
 		if isBeforeRepair {
 			maps.Copy(selected, history.IDSet(d.BehindGap))
@@ -100,7 +100,7 @@ func checkHistory(ctx context.Context, src *source, latest *table.Table, behindG
 
 // checkPutBack reports a repair that has put files back, but has not expired the snapshots that endanger them.
 func checkPutBack(tbl *table.Table, behindGap []int64) []Finding {
-	if !slices.ContainsFunc(tbl.Metadata().Snapshots(), func(s table.Snapshot) bool { return summaryValue(&s, KeyFilesPutBack) != "" }) {
+	if !slices.ContainsFunc(tbl.Metadata().Snapshots(), func(s table.Snapshot) bool { return history.Summary(&s).Properties[KeyFilesPutBack] != "" }) {
 		return nil
 	}
 	if dangerous := FindBrokenHistory(tbl.Metadata(), Damage{BehindGap: behindGap}).Required; len(dangerous) > 0 {

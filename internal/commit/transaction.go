@@ -258,10 +258,8 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 		}
 
 		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID}
-		if snap.Summary != nil {
-			commit.Operation = string(snap.Summary.Operation)
-			commit.Engine = history.Engine(snap.Summary.Properties)
-		}
+		commit.Operation = string(history.Summary(&snap).Operation)
+		commit.Engine = history.Engine(history.Summary(&snap).Properties)
 		c.Result.ConcurrentCommits = append(c.Result.ConcurrentCommits, commit)
 		c.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/planner"
 )
 
@@ -48,11 +49,7 @@ type ExpiredSnapshot struct {
 
 // NewExpiredSnapshot describes a snapshot.
 func NewExpiredSnapshot(s table.Snapshot) ExpiredSnapshot {
-	out := ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC()}
-	if s.Summary != nil {
-		out.Operation = string(s.Summary.Operation)
-	}
-	return out
+	return ExpiredSnapshot{ID: s.SnapshotID, Committed: time.UnixMilli(s.TimestampMs).UTC(), Operation: string(history.Summary(&s).Operation)}
 }
 
 // FileSweep counts the unreachable files that an expiration found and deleted.

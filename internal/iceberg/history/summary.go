@@ -28,6 +28,14 @@ const (
 	keyResolvedDeletes = "compactor.resolved-deletes"
 )
 
+// Summary returns the summary of a snapshot, which is empty if it has none.
+func Summary(s *table.Snapshot) table.Summary {
+	if s.Summary == nil {
+		return table.Summary{}
+	}
+	return *s.Summary
+}
+
 // SetResolvedDeletes records in a summary that the lost deletes of the snapshots with the given IDs need no more attention.
 func SetResolvedDeletes(summary map[string]string, ids []int64) {
 	if len(ids) > 0 {
@@ -37,10 +45,7 @@ func SetResolvedDeletes(summary map[string]string, ids []int64) {
 
 // ResolvedDeletes returns the IDs that SetResolvedDeletes has recorded.
 func ResolvedDeletes(s *table.Snapshot) (ids []int64) {
-	if s.Summary == nil {
-		return nil
-	}
-	for field := range strings.SplitSeq(s.Summary.Properties[keyResolvedDeletes], ",") {
+	for field := range strings.SplitSeq(Summary(s).Properties[keyResolvedDeletes], ",") {
 		if id, err := strconv.ParseInt(field, 10, 64); err == nil {
 			ids = append(ids, id)
 		}
@@ -64,7 +69,7 @@ func RowPreservingAncestry(meta table.Metadata, head *table.Snapshot) iter.Seq2[
 				return
 			}
 			child = s
-			rowsAdded = rowsAdded || s.Summary != nil && s.Summary.Operation == table.OpAppend
+			rowsAdded = rowsAdded || Summary(s).Operation == table.OpAppend
 		}
 	}
 }
@@ -91,20 +96,17 @@ func Engine(summary map[string]string) string {
 
 // Count returns a count or a size in the summary of a snapshot, or 0 if it is absent or invalid.
 func Count(s *table.Snapshot, key string) int64 {
-	if s.Summary == nil {
-		return 0
-	}
-	return max(0, s.Summary.Properties.GetInt64(key, 0))
+	return max(0, Summary(s).Properties.GetInt64(key, 0))
 }
 
 // HasCount reports whether the summary of a snapshot has a valid count or size under key.
 func HasCount(s *table.Snapshot, key string) bool {
-	return s.Summary != nil && s.Summary.Properties.GetInt64(key, -1) >= 0
+	return Summary(s).Properties.GetInt64(key, -1) >= 0
 }
 
 // StepOf returns the name of the step with which compactor committed a snapshot, or "" if another writer did.
 func StepOf(s *table.Snapshot) string {
-	if s.Summary == nil || s.Summary.Properties[KeyRunID] == "" {
+	if Summary(s).Properties[KeyRunID] == "" {
 		return ""
 	}
 	step, _, _ := strings.Cut(s.Summary.Properties[KeyRound], "-")
@@ -158,11 +160,8 @@ func MayReplaceRows(s *table.Snapshot) bool {
 // MayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing
 // but the operation, so only a summary with totals shows that an overwrite removed none.
 func MayRemoveFiles(s *table.Snapshot) bool {
-	if s.Summary == nil {
-		return true
-	}
-	counts := s.Summary.Properties
+	counts := Summary(s).Properties
 	isZero := func(key string) bool { return counts[key] == "" || counts[key] == "0" }
 	removedNothing := counts["total-data-files"] != "" && isZero("deleted-data-files") && isZero("removed-delete-files")
-	return s.Summary.Operation != table.OpAppend && !removedNothing
+	return Summary(s).Operation != table.OpAppend && !removedNothing
 }

@@ -41,7 +41,7 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 		if oldest = s; s.TimestampMs < sinceMs && len(commits) > 0 || len(commits) == limit {
 			break
 		}
-		summary := summaryOf(s)
+		summary := history.Summary(s).Properties
 		if recorded.Specs == nil && summary[summaryLastUpsert] != "" {
 			_ = json.Unmarshal([]byte(summary[summaryLastUpsert]), &recorded) // An invalid record is no evidence.
 		}
@@ -64,16 +64,9 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 	return slices.DeleteFunc(upserts, func(u Upsert) bool { return len(u.Specs) == 0 || u.TimestampMs < sinceMs }), err
 }
 
-func summaryOf(s *table.Snapshot) iceberg.Properties {
-	if s.Summary == nil {
-		return nil
-	}
-	return s.Summary.Properties
-}
-
 // addsEqualityDeletes reports whether a writer added equality deletes in s. A merge of delete files adds none.
 func addsEqualityDeletes(s *table.Snapshot) bool {
-	added := max(summaryOf(s).GetInt64("added-equality-delete-files", 0), summaryOf(s).GetInt64("added-equality-deletes", 0))
+	added := max(history.Count(s, "added-equality-delete-files"), history.Count(s, "added-equality-deletes"))
 	return added > 0 && !history.PreservesRows(s.Summary)
 }
 
@@ -85,7 +78,7 @@ func (r Reader) describeUpserts(ctx context.Context, commits []*table.Snapshot) 
 	return upserts, parallel.ForEach(ctx, maxListsInMemory, commits, func(_ context.Context, i int, s *table.Snapshot) error {
 		u := &upserts[i]
 		u.TimestampMs = s.TimestampMs
-		u.Writer = summaryOf(s)["flink.operator-id"]
+		u.Writer = history.Summary(s).Properties["flink.operator-id"]
 		if onlySpec {
 			u.Specs = []int{r.meta.DefaultPartitionSpec()}
 			return nil
@@ -116,7 +109,7 @@ func (u *Upsert) addSpec(id int32) {
 func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert, error) {
 	head := r.meta.CurrentSnapshot()
 	u := Upsert{TimestampMs: oldestMs}
-	switch total := summaryOf(head).GetInt64("total-equality-deletes", -1); {
+	switch total := history.Summary(head).Properties.GetInt64("total-equality-deletes", -1); {
 	case total == 0 || total < 0 && len(r.meta.PartitionSpecs()) == 1 || r.meta.Version() == 1:
 		return u, nil
 	case len(r.meta.PartitionSpecs()) == 1:
