@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/apache/iceberg-go"
@@ -22,7 +23,7 @@ func reencodeFlags(t *tableInfo, df iceberg.DataFile) string {
 
 	var key, where string
 	for _, f := range slices.Backward(t.schema.Fields()) {
-		if _, isPrimitive := f.Type.(iceberg.PrimitiveType); !isPrimitive || !isPlainName(f.Name) {
+		if _, isPrimitive := f.Type.(iceberg.PrimitiveType); !isPrimitive || !plainName.MatchString(f.Name) {
 			continue
 		}
 		if _, err := rowsort.Parse(f.Name, t.schema); err == nil {
@@ -58,12 +59,5 @@ func reencode(f Finding, arguments string) string {
 	return fix
 }
 
-// isPlainName reports whether a column name needs no quotes in a filter, a sort order or a shell.
-func isPlainName(name string) bool {
-	for i, r := range name {
-		if isLetter := r == '_' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'; !isLetter && (i == 0 || r < '0' || r > '9') {
-			return false
-		}
-	}
-	return name != ""
-}
+// plainName matches a column name that needs no quotes in a filter, a sort order or a shell.
+var plainName = regexp.MustCompile(`^[A-Za-z_]\w*$`)

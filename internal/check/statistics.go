@@ -105,10 +105,8 @@ func checkStatisticsFile(ctx context.Context, src *source, f statisticsFile) []F
 func stillReferenced(findings []Finding, latest *table.Table) []Finding {
 	referenced := map[string]bool{}
 	retained := history.ByID(latest.Metadata().Snapshots())
-	for id, files := range statisticsOf(latest) {
-		for _, f := range files {
-			referenced[f.path] = referenced[f.path] || retained[id] != nil
-		}
+	for _, f := range history.StatisticsFiles(latest.Metadata()) {
+		referenced[f.Path] = referenced[f.Path] || retained[f.SnapshotID] != nil
 	}
 	return slices.DeleteFunc(findings, func(f Finding) bool { return !referenced[f.File] })
 }

@@ -29,7 +29,7 @@ type sizer struct {
 
 func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.Bitmap) *sizer {
 	const footerBytes, footerBytesPerColumn = 400, 100 // low estimates
-	overhead := footerBytes + footerBytesPerColumn*planner.CountColumns(tbl.Schema())
+	overhead := footerBytes + footerBytesPerColumn*int64(len(property.LeafFieldIDs(tbl.Schema().Fields())))
 
 	var rows int64
 	var bytes float64

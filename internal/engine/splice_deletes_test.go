@@ -13,6 +13,7 @@ import (
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/planner"
@@ -224,7 +225,7 @@ func TestSplice_DeletesForAllTypes(t *testing.T) {
 
 			res := e.compareWithInputs()
 			assert.EqualValues(t, 120-len(deleted), res.RowsOut)
-			assert.Equal(t, planner.CountColumns(rewritetest.CorpusSchema()), res.Pages.Encoded, "one page per column")
+			assert.Equal(t, int64(len(property.LeafFieldIDs(rewritetest.CorpusSchema().Fields()))), res.Pages.Encoded, "one page per column")
 		})
 	}
 }

@@ -68,10 +68,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	md := tbl.Metadata()
 	h := Health{
 		Location: tbl.Location(), FormatVersion: md.Version(), TargetFileSize: o.TargetFileSize, MinFileSize: o.MinFileSize,
-		Branch: branchview.Label(tbl), Metadata: MetadataFile{Location: tbl.MetadataLocation()},
-	}
-	for range md.PreviousFiles() {
-		h.Metadata.Previous++
+		Branch: branchview.Label(tbl), Metadata: MetadataFile{Location: tbl.MetadataLocation(), Previous: len(history.MetadataLog(md))},
 	}
 
 	fio, err := tbl.FS(ctx)

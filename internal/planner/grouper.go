@@ -240,7 +240,7 @@ func (r *grouper) orderGroups() {
 // noteUpsertSpec explains once why the files of a spec stay in it.
 func (r *grouper) noteUpsertSpec(specID int) {
 	p := r.plan
-	last, _ := p.Snapshot.LastUpsert(specID)
+	last := p.Snapshot.LastUpsert(specID)
 	note := fmt.Sprintf("files stay in partition spec %d, because the equality deletes of a running upsert job would miss them in spec %d; "+
 		"this ends when the job uses the new spec, or by %s if it commits nothing more; if the job has stopped, run compact with --stream-max-age 0s",
 		specID, p.specID, last.Add(r.options.StreamMaxAge).Format(time.RFC3339))

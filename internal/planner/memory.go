@@ -52,20 +52,6 @@ func LargestRowGroup(df iceberg.DataFile) int64 {
 // WithGCHeadroom returns the memory needed to hold live bytes, including garbage collector headroom.
 func WithGCHeadroom(live int64) int64 { return live * 100 / LivePercent }
 
-// CountColumns counts the primitive columns of a schema.
-func CountColumns(sc *iceberg.Schema) int64 { return countPrimitives(sc.Fields()) }
-
-func countPrimitives(fields []iceberg.NestedField) (n int64) {
-	for _, f := range fields {
-		if nested, is := f.Type.(iceberg.NestedType); is {
-			n += countPrimitives(nested.Fields())
-		} else {
-			n++
-		}
-	}
-	return n
-}
-
 // Ratio returns part/whole, capped at 1. It returns 0 if whole is not positive.
 func Ratio(part, whole int64) float64 {
 	if whole <= 0 {

@@ -69,13 +69,7 @@ func (r *grouper) explainDeletes() string {
 }
 
 func (r *grouper) explainPartitions() string {
-	partitions := map[string]bool{}
-	bytes := int64(0)
-	for _, e := range r.plan.Snapshot.Data {
-		partitions[e.Scope()] = true
-		bytes += e.File.FileSizeBytes()
-	}
-	if advice := OverPartitioning(len(partitions), bytes, r.options.TargetFileSize); advice != "" {
+	if advice := OverPartitioning(len(r.plan.Snapshot.ByPartition()), r.plan.Live.Bytes, r.options.TargetFileSize); advice != "" {
 		return "; " + advice
 	}
 	return ""

@@ -58,11 +58,7 @@ func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 		need += history.Count(&s, "deleted-data-files") * precheckBytesPerEntry
 	}
 
-	reader, err := manifest.NewReader(ctx, t.Table)
-	if err != nil {
-		return false
-	}
-	manifests, err := reader.List(*head)
+	_, manifests, err := manifest.OpenSnapshot(ctx, t.Table, head)
 	for _, m := range manifests {
 		entries := int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
 		need += entries*precheckBytesPerEntry + m.Length()*manifestExpansion

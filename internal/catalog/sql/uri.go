@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"compactor/internal/catalog"
+	"compactor/internal/store"
 )
 
 var (
@@ -59,7 +60,7 @@ func (u databaseURI) sqlitePath() (string, error) {
 
 	path, isFileURI := strings.CutPrefix(path, "file:")
 	if isFileURI || u.scheme == "file" {
-		path = unescapeIfValid(path)
+		path = store.Unescape(path)
 	}
 	if strings.Trim(path, "/") == "" || path == ":memory:" {
 		return "", errors.New("an in-memory database cannot be shared: set catalog.uri to a SQLite file")
@@ -94,10 +95,10 @@ func (u databaseURI) postgresURL(properties map[string]string) (string, error) {
 	if at := strings.LastIndex(address, "@"); at >= 0 {
 		user, password, hasPassword := strings.Cut(address[:at], ":")
 		if user != "" {
-			parameters.Set("user", unescapeIfValid(user))
+			parameters.Set("user", store.Unescape(user))
 		}
 		if hasPassword {
-			parameters.Set("password", unescapeIfValid(password))
+			parameters.Set("password", store.Unescape(password))
 		}
 		address = address[at+1:]
 	}
@@ -160,14 +161,6 @@ func translateJDBCParameters(jdbc url.Values) url.Values {
 		parameters.Set("target_session_attrs", "read-write")
 	}
 	return parameters
-}
-
-// unescapeIfValid decodes percent-encoding. A string with a stray percent sign is taken literally.
-func unescapeIfValid(s string) string {
-	if unescaped, err := url.PathUnescape(s); err == nil {
-		return unescaped
-	}
-	return s
 }
 
 // isDatabaseURI reports whether uri names a database, even one that Connect reports as unsupported.

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/splice"
 )
 
@@ -26,17 +27,17 @@ func KeySchema(tbl *table.Table, ids []int) (*iceberg.Schema, error) {
 	current := tbl.Schema()
 	fields := current.Fields()
 	for _, id := range slices.Sorted(slices.Values(ids)) {
-		if name, isLive := current.FindColumnName(id); isLive && !isKey(pathTo(fields, id)) {
+		if name, isLive := current.FindColumnName(id); isLive && !isKey(rowsort.FieldPath(fields, id)) {
 			return nil, fmt.Errorf("%w: key column %s is not a primitive column outside lists and maps", ErrUnsupported, name)
 		} else if isLive {
 			continue
 		}
 
-		i := slices.IndexFunc(newestFirst(), func(old *iceberg.Schema) bool { return isKey(pathTo(old.Fields(), id)) })
+		i := slices.IndexFunc(newestFirst(), func(old *iceberg.Schema) bool { return isKey(rowsort.FieldPath(old.Fields(), id)) })
 		if i < 0 {
 			return nil, fmt.Errorf("%w: key column %d is in no schema of the table as a primitive column", ErrUnsupported, id)
 		}
-		fields = restoreField(fields, pathTo(newestFirst()[i].Fields(), id))
+		fields = restoreField(fields, rowsort.FieldPath(newestFirst()[i].Fields(), id))
 	}
 	return iceberg.NewSchema(current.ID, selectFields(fields, ids)...), nil
 }
@@ -50,22 +51,6 @@ func CheckStoresKeys(file *splice.File) error {
 			return fmt.Errorf("%w: it does not store key column %d", ErrUnsupported, c.ID)
 		case origin.Conversion.From < origin.Conversion.To:
 			return fmt.Errorf("%w: it stores key column %d as INT96 or in nanoseconds, but the table has %s", ErrUnsupported, c.ID, c.Type)
-		}
-	}
-	return nil
-}
-
-// pathTo returns the structs that contain a field, followed by the field. It returns nil if there is
-// no such field outside lists and maps.
-func pathTo(fields []iceberg.NestedField, id int) []iceberg.NestedField {
-	for _, f := range fields {
-		if f.ID == id {
-			return []iceberg.NestedField{f}
-		}
-		if st, ok := f.Type.(*iceberg.StructType); ok {
-			if rest := pathTo(st.FieldList, id); rest != nil {
-				return append([]iceberg.NestedField{f}, rest...)
-			}
 		}
 	}
 	return nil

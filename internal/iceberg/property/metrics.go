@@ -61,7 +61,7 @@ func MetricsModes(tbl *table.Table, o Outputs) map[int]string {
 	// Without an explicit default, only the first columns of a wide table have metrics. The columns
 	// that the files are sorted by are exempt, because sorting is useless without bounds.
 	modes := map[int]string{}
-	for i, id := range leafFieldIDs(schema.Fields()) {
+	for i, id := range LeafFieldIDs(schema.Fields()) {
 		modes[id] = "none"
 		if explicitDefault || keepAll || i < limit || slices.Contains(o.SortFields, id) {
 			modes[id] = defaultMode
@@ -87,7 +87,7 @@ func MetricsModes(tbl *table.Table, o Outputs) map[int]string {
 
 // FieldsBeyondMetricsLimit returns the columns past the default limit that would have no metrics.
 func FieldsBeyondMetricsLimit(tbl *table.Table, sortFields []int) []int {
-	ids := leafFieldIDs(tbl.Schema().Fields())
+	ids := LeafFieldIDs(tbl.Schema().Fields())
 	if len(ids) <= defaultMaxInferred {
 		return nil
 	}
@@ -97,13 +97,13 @@ func FieldsBeyondMetricsLimit(tbl *table.Table, sortFields []int) []int {
 	return slices.DeleteFunc(ids[defaultMaxInferred:], func(id int) bool { return modes[id] != "none" })
 }
 
-// leafFieldIDs lists leaf columns in the order in which they count toward the limit on inferred
+// LeafFieldIDs lists leaf columns in the order in which they count toward the limit on inferred
 // metrics: the leaves of a struct come before the leaves of its nested fields.
-func leafFieldIDs(fields []iceberg.NestedField) []int {
+func LeafFieldIDs(fields []iceberg.NestedField) []int {
 	var direct, deeper []int
 	for _, field := range fields {
 		if nested, ok := field.Type.(iceberg.NestedType); ok {
-			deeper = append(deeper, leafFieldIDs(nested.Fields())...)
+			deeper = append(deeper, LeafFieldIDs(nested.Fields())...)
 		} else {
 			direct = append(direct, field.ID)
 		}

@@ -78,17 +78,14 @@ func (c *Coverage) DeletesIn(meta table.Metadata, s *Snapshot) (deletes []*Entry
 		return nil
 	}
 
-	writable := make(map[int]bool)
+	specs := manifest.NewSpecs(meta)
 	unused := make(map[iceberg.DataFile]bool)
-	for _, spec := range meta.PartitionSpecs() {
-		writable[spec.ID()] = manifest.UnwritableReason(meta, spec) == ""
-	}
 	for _, df := range s.Unused {
 		unused[df] = true
 	}
 
 	for _, d := range s.Deletes.All {
-		if d.File.ContentType() == iceberg.EntryContentEqDeletes && c.includes(d) && writable[d.Spec()] && !unused[d.File] {
+		if d.File.ContentType() == iceberg.EntryContentEqDeletes && c.includes(d) && specs.UnwritableReason(d.Spec()) == "" && !unused[d.File] {
 			deletes = append(deletes, d)
 		}
 	}

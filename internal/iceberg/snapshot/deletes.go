@@ -3,6 +3,7 @@ package snapshot
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -189,15 +190,8 @@ func (s *EqualitySet) Longest(a Applied) []*Entry { return s.longest[&a.Equality
 
 // All returns the deletes, sorted by path.
 func (s *EqualitySet) All() []*Entry {
-	all := slices.SortedFunc(func(yield func(*Entry) bool) {
-		for _, list := range s.longest {
-			for _, e := range list {
-				if !yield(e) {
-					return
-				}
-			}
-		}
-	}, func(a, b *Entry) int { return strings.Compare(a.Path(), b.Path()) })
+	all := slices.Concat(slices.Collect(maps.Values(s.longest))...)
+	slices.SortFunc(all, func(a, b *Entry) int { return strings.Compare(a.Path(), b.Path()) })
 	return slices.Compact(all)
 }
 

@@ -196,14 +196,11 @@ func (s *Snapshot) CanMerge(deletes, data []*Entry) bool {
 	return true
 }
 
-// LastUpsert returns when a writer last added equality deletes with a previous partition spec, and whether
-// it may do so again. The rows of such a spec must stay in it.
-func (s *Snapshot) LastUpsert(specID int) (at time.Time, inUse bool) {
-	milliseconds, inUse := s.upserts[specID]
-	return time.UnixMilli(milliseconds).UTC(), inUse
-}
+// LastUpsert returns when a writer last added equality deletes with a spec for which UpsertsUse is true.
+func (s *Snapshot) LastUpsert(specID int) time.Time { return time.UnixMilli(s.upserts[specID]).UTC() }
 
-// UpsertsUse returns the second result of LastUpsert.
+// UpsertsUse reports whether a writer may still add equality deletes with a previous partition spec. The rows of
+// such a spec must stay in it.
 func (s *Snapshot) UpsertsUse(specID int) bool {
 	_, inUse := s.upserts[specID]
 	return inUse

@@ -95,35 +95,30 @@ func isSortable(t iceberg.Type) bool {
 	return false
 }
 
-// FieldPath returns the index at each struct level that leads to the field with the given ID. It
-// returns nil if the field does not exist or is inside a list or map.
-func FieldPath(fields []iceberg.NestedField, id int) []int {
-	for i, f := range fields {
+// FieldPath returns the structs that contain a field, followed by the field. It returns nil if there is
+// no such field outside lists and maps.
+func FieldPath(fields []iceberg.NestedField, id int) []iceberg.NestedField {
+	for _, f := range fields {
 		if f.ID == id {
-			return []int{i}
+			return []iceberg.NestedField{f}
 		}
 		if st, ok := f.Type.(*iceberg.StructType); ok {
 			if rest := FieldPath(st.FieldList, id); rest != nil {
-				return append([]int{i}, rest...)
+				return append([]iceberg.NestedField{f}, rest...)
 			}
 		}
 	}
 	return nil
 }
 
-func isIdentity(t iceberg.Transform) bool {
-	switch t.(type) {
+// IsIdentity reports whether the key uses the identity transform.
+func (k Key) IsIdentity() bool {
+	switch k.Transform.(type) {
 	case iceberg.IdentityTransform, *iceberg.IdentityTransform:
 		return true
 	}
 	return false
 }
-
-// IsIdentity reports whether the key uses the identity transform.
-func (k Key) IsIdentity() bool { return isIdentity(k.Transform) }
-
-// Type returns the type of the source column.
-func (k Key) Type() iceberg.Type { return k.source }
 
 func (k Key) equal(o Key) bool {
 	return k.Curve.equal(o.Curve) && k.FieldID == o.FieldID && k.Transform.String() == o.Transform.String() &&

@@ -36,7 +36,7 @@ func (p *plan) dropManifests() {
 	})
 	for _, m := range p.dropped {
 		rows := max(m.AddedRows(), 0) + max(m.ExistingRows(), 0)
-		if isDeleteManifest(m) {
+		if manifest.HasDeletes(m) {
 			p.DeletesDropped += rows
 		} else {
 			p.MissingRows += rows
@@ -47,13 +47,9 @@ func (p *plan) dropManifests() {
 	}
 }
 
-func isDeleteManifest(m iceberg.ManifestFile) bool {
-	return m.ManifestContent() == iceberg.ManifestContentDeletes
-}
-
 // countDataFiles returns the number of live data files in manifests.
 func countDataFiles(manifests []iceberg.ManifestFile) (n int64) {
-	for _, m := range slices.DeleteFunc(slices.Clone(manifests), isDeleteManifest) {
+	for _, m := range slices.DeleteFunc(slices.Clone(manifests), manifest.HasDeletes) {
 		n += int64(max(m.AddedDataFiles(), 0)) + int64(max(m.ExistingDataFiles(), 0))
 	}
 	return n

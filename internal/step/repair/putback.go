@@ -138,7 +138,7 @@ func (c *compaction) read(ctx context.Context, lost []string, later *putBack) er
 		if slices.Contains(lost, m.FilePath()) {
 			c.spec = m.PartitionSpecID()
 			c.lostManifests = append(c.lostManifests, m)
-			c.lostDeletes = c.lostDeletes || isDeleteManifest(m)
+			c.lostDeletes = c.lostDeletes || manifest.HasDeletes(m)
 		}
 	}
 	found, err := c.readEntries(ctx, c.snapshot, func(df iceberg.DataFile) bool { return slices.Contains(lost, df.FilePath()) })

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/check"
+	"compactor/internal/iceberg/manifest"
 )
 
 // The defaults of Options.MaxMissingRatio. A few files can be a large part of a small table.
@@ -85,7 +86,7 @@ func (p *plan) checkDrops() string {
 	case ratio > limit:
 		return fmt.Sprintf("%d of %d data files are missing, which suggests a wrong endpoint or an unfinished copy; "+
 			"if they are really lost, use --max-missing-ratio %g", missing, total, math.Ceil(100*ratio)/100)
-	case slices.ContainsFunc(p.dropped, isDeleteManifest) && !o.DropMissingDeleteFiles:
+	case slices.ContainsFunc(p.dropped, manifest.HasDeletes) && !o.DropMissingDeleteFiles:
 		return "a missing manifest lists delete files, so deleted rows would return; add --drop-missing-delete-files"
 	case p.keepsRepeatedDeletes(droppedCommits):
 		return "missing files belong to a repeated upsert, whose equality deletes would hide the original rows; add --drop-duplicate-files"
