@@ -39,10 +39,7 @@ func completionCommand(env cmdline.Env) *cli.Command {
 			if err != nil || c.Args().Len() != 1 {
 				return outcome.Usagef("specify one shell: bash, zsh or fish")
 			}
-			if _, err := env.Stdout.Write(script); err != nil {
-				return fmt.Errorf("write completion script: %w", err)
-			}
-			return nil
+			return cmdline.WriteLines(env.Stdout, string(script))
 		},
 	}
 }
@@ -86,10 +83,7 @@ func complete(ctx context.Context, env cmdline.Env, words []string) error {
 			b.WriteString(candidate + "\n")
 		}
 	}
-	if _, err := io.WriteString(env.Stdout, b.String()); err != nil {
-		return fmt.Errorf("write completion: %w", err)
-	}
-	return nil
+	return cmdline.WriteLines(env.Stdout, b.String())
 }
 
 // completeFlag returns the command's flags or, if typed contains "=", that flag's values.

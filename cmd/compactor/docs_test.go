@@ -12,6 +12,7 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/coldfront"
+	"compactor/internal/outcome"
 	"compactor/internal/report/metrics"
 )
 
@@ -53,9 +54,8 @@ func replaceSection(t *testing.T, doc, section, content string) string {
 func exitCodeTable() string {
 	var b strings.Builder
 	b.WriteString("| Code | Meaning |\n|---|---|\n")
-	for line := range strings.Lines(formatExitCodes()) {
-		code, meaning, _ := strings.Cut(strings.TrimSpace(line), "  ")
-		fmt.Fprintf(&b, "| %s | %s |\n", code, meaning)
+	for _, c := range outcome.ExitCodes() {
+		fmt.Fprintf(&b, "| %d | %s |\n", c.ExitCode, c.Meaning)
 	}
 	return b.String()
 }

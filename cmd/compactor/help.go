@@ -111,8 +111,8 @@ func (p *helpPage) writeTopic(topic string) {
 		p.writeFlags(slices.Insert(coldfront.Flags(), 1, cmdline.DSNFlag("Flags:")))
 	case "exit-codes":
 		p.add("", "Exit codes:")
-		for row := range strings.Lines(formatExitCodes()) {
-			p.writeEntry(strings.TrimRight(row[:exitCodeIndent], " "), row[exitCodeIndent:], exitCodeIndent)
+		for _, c := range outcome.ExitCodes() {
+			p.writeEntry(fmt.Sprintf("%4d", c.ExitCode), c.Meaning, exitCodeIndent)
 		}
 	}
 }
@@ -234,13 +234,4 @@ func flagDescription(flag cli.DocGenerationFlag) string {
 		return usage
 	}
 	return usage + " (default: " + defaultValue + ")"
-}
-
-// formatExitCodes formats the exit codes for the help, in ascending order.
-func formatExitCodes() string {
-	text := ""
-	for _, c := range outcome.ExitCodes() {
-		text += fmt.Sprintf("%4d  %s\n", c.ExitCode, c.Meaning)
-	}
-	return text
 }

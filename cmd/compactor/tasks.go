@@ -13,6 +13,7 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
+	"compactor/internal/catalog"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/textfmt"
@@ -28,10 +29,7 @@ func tasksCommand(env cmdline.Env) *cli.Command {
 }
 
 func writeTasks(c *cli.Context, env cmdline.Env) error {
-	if c.Args().Len() != 1 {
-		return outcome.Usagef("tasks requires exactly one TABLE, got %d", c.Args().Len())
-	}
-	ident, err := cmdline.ParseSingleTable(c.Args().First())
+	tables, err := cmdline.SelectOneTable(c)
 	if err != nil {
 		return err
 	}
@@ -42,7 +40,7 @@ func writeTasks(c *cli.Context, env cmdline.Env) error {
 	}
 	defer s.Close()
 
-	tasks, err := s.Maintainer().Tasks(c.Context, ident, maintenance.CompactOptions{RewriteAll: c.Bool("rewrite-all")})
+	tasks, err := s.Maintainer().Tasks(c.Context, tables.Names[0], maintenance.CompactOptions{RewriteAll: c.Bool("rewrite-all")})
 	if err != nil {
 		return err
 	}
@@ -61,22 +59,12 @@ func writeJSONLines[T any](w io.Writer, lines []T) error {
 
 // awaitJSONLines is like readJSONLines, but returns as soon as ctx ends.
 func awaitJSONLines[T any](ctx context.Context, r io.Reader, producer string) ([]T, error) {
-	var lines []T
-	done := make(chan error, 1)
-	go func() { // Without input, this goroutine blocks until the process exits.
-		var err error
-		lines, err = readJSONLines[T](r, producer)
-		done <- err
-	}()
-
-	select {
-	case err := <-done:
-		if ctx.Err() == nil { // Ctrl-C also stops the producer, which ends the input early.
-			return lines, err
-		}
-	case <-ctx.Done():
+	// Without input, the read blocks until the process exits.
+	lines, err := catalog.RunCancelable(ctx, func() ([]T, error) { return readJSONLines[T](r, producer) }, nil)
+	if ctx.Err() != nil { // Ctrl-C also stops the producer, which ends the input early.
+		return nil, fmt.Errorf("read standard input: %w", context.Cause(ctx))
 	}
-	return nil, fmt.Errorf("read standard input: %w", context.Cause(ctx))
+	return lines, err
 }
 
 // readJSONLines decodes one value per line. Errors name producer, the command that writes the lines.

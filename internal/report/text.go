@@ -303,12 +303,11 @@ func statusReason(t result.Table) string {
 // formatTableCounts counts the tables by status.
 func formatTableCounts(tables []result.Table, width int) string {
 	counts := map[outcome.Status]int{}
-	disabled, firstStep := 0, ""
+	var disabled []string // the first step of each table that disables it
 	for _, t := range tables {
 		counts[t.Status]++
 		if len(t.Steps) > 0 && t.Steps[0].IsDisabled() {
-			disabled++
-			firstStep = t.Steps[0].Step
+			disabled = append(disabled, t.Steps[0].Step)
 		}
 	}
 
@@ -323,8 +322,8 @@ func formatTableCounts(tables []result.Table, width int) string {
 		}
 	}
 	text := strings.Join(parts, ", ")
-	if disabled > 0 {
-		text += fmt.Sprintf(" (%s is disabled for %d)", firstStep, disabled)
+	if len(disabled) > 0 {
+		text += fmt.Sprintf(" (%s is disabled for %d)", disabled[0], len(disabled))
 	}
 	return hangingIndent(textfmt.Count(len(tables), "table")+": ", text, width)
 }

@@ -17,7 +17,6 @@ import (
 	"compactor/internal/redact"
 	"compactor/internal/report"
 	"compactor/internal/runner"
-	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
 )
@@ -138,7 +137,7 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	o.Memory = r.Budget.Memory - runner.BaseMemory
 	o.Progress = task.SetFiles
 	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }
-	tbl, err := o.Reload(store.WithReadLimit(ctx, r.Budget.Memory/store.MetadataExpansion))
+	t, err := r.Load(ctx, ident)
 	if errors.Is(err, table.ErrInvalidMetadata) {
 		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
 	}
@@ -147,7 +146,7 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	}
 
 	o.CanRepoint = r.Catalog.IsMetastore()
-	rep, err := check.Table(ctx, tbl, o)
+	rep, err := check.Table(ctx, t.Table, o)
 	if errors.Is(err, check.ErrUnknownRef) {
 		err = outcome.Usagef("--branch %v", err)
 	}

@@ -8,7 +8,6 @@ import (
 	"io"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize"
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
@@ -196,7 +195,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 
 	ctx = tgt.Runner.TableContext(ctx, tgt.Table.Identifier())
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
-	if runner.LacksBranch(err) {
+	if err != nil {
 		return inspect.Health{}, err
 	}
 
@@ -204,7 +203,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return inspect.Health{}, err
 	}
 
-	h, err := measureHealth(ctx, tgt)
+	h, err := measureHealth(ctx, view)
 	if err != nil {
 		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Name))
 	}
@@ -224,15 +223,11 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 // measureHealth inspects the data files that match --where, using the size thresholds and the sort order of the
 // table's policy.
 func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error) {
-	view, err := t.OnBranch(t.Policy.Branch)
-	if err != nil {
-		return inspect.Health{}, err
-	}
 
 	_, where := t.Runner.Config.FlagOf("defaults.compact.where")
 	p := t.Policy
 	forecast := forecastExpiration(t, t.Runner.Budget.Now())
-	return inspect.Table(ctx, view.Table, inspect.Options{
+	return inspect.Table(ctx, t.Table, inspect.Options{
 		Expiring: forecast.Expiring, ForStreams: forecast.ForStreams, BlockedBy: forecast.BlockedBy,
 		TargetFileSize: int64(p.Compact.TargetFileSize), MinFileSize: int64(p.Compact.MinFileSize), MaxFileSize: int64(p.Compact.MaxFileSize),
 		MinInputFiles: p.Compact.MinInputFiles, ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.Runner.Budget.Now(),
@@ -345,7 +340,7 @@ func (op countedOrphans) Run(_ context.Context, t runner.Target) (result.Step, e
 	case o.Reason != "":
 		return rep, errors.New(o.Reason)
 	default:
-		rep.Reason = fmt.Sprintf("%s older than %s (%s)", textfmt.Count(o.Files, "unreferenced file"), o.Age, humanize.IBytes(uint64(max(o.Bytes, 0))))
+		rep.Reason = fmt.Sprintf("%s older than %s (%s)", textfmt.Count(o.Files, "unreferenced file"), o.Age, textfmt.Bytes(o.Bytes))
 		if o.Files > 0 {
 			rep.Status = outcome.Planned
 		}
