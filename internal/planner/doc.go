@@ -2,7 +2,7 @@
 // tableplan reads a snapshot and calls it.
 //
 // [New] forms groups of whole data files, and [Refresh] continues them in a later snapshot. [NewMerges] plans
-// the merging of delete files, and [NewConversion] the conversion of equality deletes. [Estimate] returns
+// the merging of delete files, and [NewConversion] the conversion of equality deletes. [MinMemory] returns
 // the memory that a group needs.
 //
 // The evaluator judges single files, the backlog weighs shared deletes, pickTier postpones

@@ -1,5 +1,5 @@
 // Package session turns the global flags into a log, a configuration and a budget, and owns the connections of one
-// invocation. A [Job] runs the public API in a session, and publishes its metrics.
+// invocation. A [Command] runs the public API in a session, and publishes its metrics.
 package session
 
 import (
