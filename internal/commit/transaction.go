@@ -257,9 +257,8 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 			continue
 		}
 
-		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID}
-		commit.Operation = string(history.Summary(&snap).Operation)
-		commit.Engine = history.Engine(history.Summary(&snap).Properties)
+		summary := history.Summary(&snap)
+		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID, Operation: string(summary.Operation), Engine: history.Engine(summary.Properties)}
 		c.Result.ConcurrentCommits = append(c.Result.ConcurrentCommits, commit)
 		c.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
 	}

@@ -223,7 +223,6 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 // measureHealth inspects the data files that match --where, using the size thresholds and the sort order of the
 // table's policy.
 func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error) {
-
 	_, where := t.Runner.Config.FlagOf("defaults.compact.where")
 	p := t.Policy
 	forecast := forecastExpiration(t, t.Runner.Budget.Now())

@@ -56,7 +56,7 @@ func CheckStoresKeys(file *splice.File) error {
 	return nil
 }
 
-// isKey reports whether the result of pathTo leads to a field whose values can be compared.
+// isKey reports whether the result of rowsort.FieldPath leads to a field whose values can be compared.
 func isKey(path []iceberg.NestedField) bool {
 	if path == nil {
 		return false
