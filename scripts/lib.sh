@@ -92,7 +92,7 @@ die() {
 # replaced with an atomic rename.
 build_devenv() {
 	mkdir -p "${devenv%/*}"
-	(cd "$root" && go build -buildvcs=false -o "$devenv.$$" ./internal/testing/testenv/cmd/devenv)
+	(cd "$root" && GOGC=400 go build -buildvcs=false -ldflags '-s -w' -o "$devenv.$$" ./internal/testing/testenv/cmd/devenv)
 	mv "$devenv.$$" "$devenv"
 }
 

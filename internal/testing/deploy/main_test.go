@@ -60,7 +60,7 @@ const binaryDirVariable = "DEPLOY_PROGRAM_DIR"
 // buildBinary builds compactor on first use and returns its path.
 var buildBinary = sync.OnceValues(func() (string, error) {
 	bin := filepath.Join(os.Getenv(binaryDirVariable), "compactor")
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", bin, "./cmd/compactor")
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags", "-s -w", "-o", bin, "./cmd/compactor")
 	build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	out, err := build.CombinedOutput()
 	if err != nil {
