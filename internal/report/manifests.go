@@ -21,8 +21,14 @@ func manifestsReason(s result.Step) (reason string) {
 		return reason
 	case result.MergePlanned:
 		reason = fmt.Sprintf("would merge %s into about %d", textfmt.Count(m.Rewritten, "manifest"), m.Created)
+		if m.Created == 0 {
+			reason = "would drop " + textfmt.Count(m.Rewritten, "manifest") + " without live files"
+		}
 	case result.Merged:
 		reason = fmt.Sprintf("%s merged into %d", textfmt.Count(m.Rewritten, "manifest"), m.Created)
+		if m.Created == 0 {
+			reason = textfmt.Count(m.Rewritten, "manifest") + " without live files dropped"
+		}
 	default:
 		return ""
 	}

@@ -59,3 +59,11 @@ func TestExplain_AddsReasonToError(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.EqualError(t, err, s.Reason+": "+outcome.ErrPartial.Error())
 }
+
+func TestExplain_ManifestsWithoutLiveFilesAreDropped(t *testing.T) {
+	step := result.Step{Code: result.MergePlanned, Manifests: &result.Manifests{Rewritten: 2}}
+	require.Equal(t, "would drop 2 manifests without live files", manifestsReason(step))
+
+	step.Code = result.Merged
+	require.Equal(t, "2 manifests without live files dropped", manifestsReason(step))
+}
