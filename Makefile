@@ -73,17 +73,19 @@ docs: ## Regenerate the reference documentation
 test-short: ## Run the tests that need only Go
 	go test -short ./...
 
-# The slowest packages come first, to keep all CPUs busy until the end.
-test_packages := ./cmd/compactor ./internal/testing/interop ./internal/engine ./internal/commit ./pkg/claim/... ./internal/testing/smoke ./internal/store ./...
+# Linking a test binary takes longer than the tests of most packages, so "make test" covers only the command, the public
+# API and the code that writes, commits or deletes. The slowest packages come first, to keep all CPUs busy until the end.
+PACKAGES := ./cmd/compactor ./internal/engine ./pkg/... ./internal/commit ./internal/gc
+all_packages := ./cmd/compactor ./internal/testing/interop ./internal/engine ./internal/commit ./pkg/claim/... ./internal/testing/smoke ./internal/store ./...
 
-test: ## Also test with PostgreSQL, MinIO and a REST catalog (needs no root)
+test: ## Test every step and the bakery on real servers, or PACKAGES=... (needs no root)
 	@scripts/setup.sh test
-	HIDE_SKIPPED=1 scripts/test.sh $(test_packages)
+	HIDE_SKIPPED=1 scripts/test.sh $(PACKAGES)
 
-test-integration: ## Also run the slow tests and those that need more software
+test-integration: ## Test all packages, with the slow tests and those that need more software
 	@scripts/setup.sh integration
 	@scripts/setup.sh model
-	HIDE_SKIPPED=1 scripts/test.sh -tags interop $(test_packages)
+	HIDE_SKIPPED=1 scripts/test.sh -tags interop $(all_packages)
 
 # The race detector slows tests down by up to 5x and recompiles all dependencies.
 test-long: ## Run all tests, including long, Spark and race detector tests

@@ -7,7 +7,7 @@ import "testing"
 func SkipIfShort(tb testing.TB) {
 	tb.Helper()
 	if testing.Short() {
-		tb.Skip("runs in make test")
+		tb.Skip("runs without -short")
 	}
 }
 
