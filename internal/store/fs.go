@@ -64,7 +64,7 @@ func (f *FS) Properties() map[string]string { return maps.Clone(f.backends.Confi
 // delete files. FS does not enforce the setting; the caller must.
 func (f *FS) DeletesDisabled() bool {
 	for _, props := range f.backends.Config() {
-		if isFalse(props[propDeleteEnabled]) {
+		if isFalse(props[PropDeleteEnabled]) {
 			return true
 		}
 	}

@@ -55,6 +55,9 @@ type AzureOptions struct {
 	ClientID         string // of a user-assigned managed identity
 }
 
+// HasCredentials reports whether anything but the endpoint is set.
+func (o AzureOptions) HasCredentials() bool { return o != AzureOptions{Endpoint: o.Endpoint} }
+
 // GCSOptions configures access to Google Cloud Storage through its XML API.
 type GCSOptions struct {
 	Endpoint        string // URL; empty: Google's

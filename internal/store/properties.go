@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// FileIO properties that concern credentials and permissions. Other Iceberg clients use the same names.
+// FileIO properties that concern credentials, signing and permissions. Other Iceberg clients use the same names.
 const (
 	PropAccessKeyID     = "s3.access-key-id"
 	PropSecretKey       = "s3.secret-access-key"
@@ -16,7 +16,8 @@ const (
 	propTokenExpiresAt  = "s3.session-token-expires-at-ms"
 	propExpirationTime  = "expiration-time" // of any token from Apache Polaris
 	PropRemoteSigning   = "s3.remote-signing-enabled"
-	propDeleteEnabled   = "s3.delete-enabled"
+	PropClientRegion    = "client.region"
+	PropDeleteEnabled   = "s3.delete-enabled"
 	PropGoogleToken     = "gcs.oauth2.token"
 	PropGoogleExpiresAt = "gcs.oauth2.token-expires-at"
 	PropAzureToken      = "adls.sas-token."              // followed by the account

@@ -81,8 +81,7 @@ func openContainer(
 		return nil, err
 	}
 
-	hasCredentials := o != store.AzureOptions{Endpoint: o.Endpoint}
-	if !hasCredentials {
+	if !o.HasCredentials() {
 		// Use the credentials that the catalog vended for the account.
 		for _, name := range []string{p.host, p.account} {
 			o.SASToken = cmp.Or(o.SASToken, props[store.PropAzureToken+name])

@@ -33,13 +33,18 @@ var errDirectory = &store.Error{Kind: fs.ErrInvalid, Err: errors.New("is a direc
 func (b backend) Versions() store.Versions { return nil }
 
 func (b backend) Open(ctx context.Context, path string) (icebergio.File, error) {
-	loc, err := parseLocal(path)
+	f, _, err := b.OpenTail(ctx, path, 0)
+	return f, err
+}
+
+func (b backend) OpenTail(ctx context.Context, path string, _ int64) (icebergio.File, string, error) {
+	osPath, err := parseLocal(path)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	f, err := os.OpenFile(loc.path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // Opening a named pipe would wait for a writer.
+	f, err := os.OpenFile(osPath, os.O_RDONLY|syscall.O_NONBLOCK, 0) // Opening a named pipe would wait for a writer.
 	if err != nil {
-		return nil, unwrapPathError(err)
+		return nil, "", unwrapPathError(err)
 	}
 
 	info, err := f.Stat()
@@ -47,21 +52,9 @@ func (b backend) Open(ctx context.Context, path string) (icebergio.File, error) 
 		err = errDirectory
 	}
 	if err != nil {
-		return nil, errors.Join(unwrapPathError(err), f.Close())
-	}
-	return &localFile{File: f, ctx: ctx}, nil
-}
-
-func (b backend) OpenTail(ctx context.Context, path string, _ int64) (icebergio.File, string, error) {
-	f, err := b.Open(ctx, path)
-	if err != nil {
-		return nil, "", err
-	}
-	info, err := f.Stat()
-	if err != nil {
 		return nil, "", errors.Join(unwrapPathError(err), f.Close())
 	}
-	return f, localVersion(info), nil
+	return &localFile{File: f, ctx: ctx}, localVersion(info), nil
 }
 
 func localVersion(info fs.FileInfo) string {
@@ -72,11 +65,11 @@ func localVersion(info fs.FileInfo) string {
 func (b backend) CanCopy(context.Context, string, string) error { return nil }
 
 func (b backend) Stat(_ context.Context, path string) (store.Object, error) {
-	loc, err := parseLocal(path)
+	osPath, err := parseLocal(path)
 	if err != nil {
 		return store.Object{}, err
 	}
-	info, err := os.Stat(loc.path)
+	info, err := os.Stat(osPath)
 	if err != nil {
 		return store.Object{}, unwrapPathError(err)
 	}
@@ -123,19 +116,19 @@ func (b backend) deleteFile(ctx context.Context, path string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	loc, err := parseLocal(path)
+	osPath, err := parseLocal(path)
 	if err != nil {
 		return err
 	}
 
-	if strings.HasSuffix(loc.path, "/") {
+	if strings.HasSuffix(osPath, "/") {
 		return errDirectory
 	}
-	if info, err := os.Lstat(loc.path); err == nil && info.IsDir() {
+	if info, err := os.Lstat(osPath); err == nil && info.IsDir() {
 		return errDirectory
 	}
 
-	if err := os.Remove(loc.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(osPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return unwrapPathError(err)
 	}
 	return nil
@@ -144,13 +137,13 @@ func (b backend) deleteFile(ctx context.Context, path string) error {
 // List walks the directory tree. It omits files and directories that are deleted concurrently.
 func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
-		loc, err := parseLocal(prefix)
+		osPath, err := parseLocal(prefix)
 		if err != nil {
 			yield(store.Object{}, err)
 			return
 		}
 		base := strings.TrimRight(prefix, "/")
-		root := strings.TrimRight(loc.path, "/")
+		root := strings.TrimRight(osPath, "/")
 		root = cmp.Or(root, "/")
 
 		err = filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -191,11 +184,11 @@ func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[
 }
 
 func (b backend) ListDirs(_ context.Context, prefix string) (dirs []store.Object, _ error) {
-	loc, err := parseLocal(prefix)
+	osPath, err := parseLocal(prefix)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := os.ReadDir(loc.path)
+	entries, err := os.ReadDir(osPath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		return nil, unwrapPathError(err)
 	}

@@ -16,15 +16,15 @@ import (
 
 // Create opens a temporary file next to the target, creating directories as needed.
 func (b backend) Create(ctx context.Context, path string) (store.Writer, error) {
-	loc, err := parseLocal(path)
+	osPath, err := parseLocal(path)
 	if err != nil {
 		return nil, err
 	}
-	if strings.HasSuffix(loc.path, "/") {
+	if strings.HasSuffix(osPath, "/") {
 		return nil, errDirectory
 	}
 
-	dir, name := filepath.Split(loc.path)
+	dir, name := filepath.Split(osPath)
 	dir = cmp.Or(dir, ".")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, unwrapPathError(err)
@@ -36,7 +36,7 @@ func (b backend) Create(ctx context.Context, path string) (store.Writer, error) 
 		return nil, unwrapPathError(err)
 	}
 	return store.NewWriter(ctx, func(ctx context.Context, _ context.CancelCauseFunc) store.Draft {
-		return &draft{ctx: ctx, file: tmp, target: loc.path, isExclusive: b.isExclusive}
+		return &draft{ctx: ctx, file: tmp, target: osPath, isExclusive: b.isExclusive}
 	}), nil
 }
 
@@ -56,11 +56,11 @@ func (w *draft) Write(p []byte) (int, error) {
 
 // CopyRange copies in the kernel (copy_file_range), sharing blocks if the file system supports it.
 func (w *draft) CopyRange(path, version string, off, n int64) (err error) {
-	loc, err := parseLocal(path)
+	osPath, err := parseLocal(path)
 	if err != nil {
 		return err
 	}
-	in, err := os.Open(loc.path)
+	in, err := os.Open(osPath)
 	if err != nil {
 		return unwrapPathError(err)
 	}
@@ -153,7 +153,7 @@ func (b backend) Copy(ctx context.Context, c store.Copy) error {
 	if err != nil {
 		return err
 	}
-	info, err := os.Lstat(from.path)
+	info, err := os.Lstat(from)
 	if err != nil {
 		return unwrapPathError(err)
 	}
@@ -161,8 +161,8 @@ func (b backend) Copy(ctx context.Context, c store.Copy) error {
 		return &store.Error{Kind: fs.ErrInvalid, Err: errors.New("is not a regular file")}
 	}
 
-	if c.Link && os.MkdirAll(filepath.Dir(to.path), 0o755) == nil && os.Link(from.path, to.path) == nil {
-		return syncDirectory(filepath.Dir(to.path))
+	if c.Link && os.MkdirAll(filepath.Dir(to), 0o755) == nil && os.Link(from, to) == nil {
+		return syncDirectory(filepath.Dir(to))
 	}
 	return store.CopyInParts(ctx, backend{isExclusive: true}, c)
 }

@@ -33,7 +33,7 @@ type Backend struct {
 
 // New returns a Backend for options that have their defaults.
 func New(client Client, o store.Options) *Backend {
-	return &Backend{client: client, opts: o, copies: copySupport{slots: semaphore.NewWeighted(maxConcurrentCopies)}}
+	return &Backend{client: client, opts: o, copies: copySupport{slots: semaphore.NewWeighted(maxConcurrentCopies), err: errNotProbed}}
 }
 
 // Stat describes an object.

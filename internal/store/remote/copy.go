@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/store/transport"
 )
@@ -27,18 +27,14 @@ type copySupport struct {
 	slots      *semaphore.Weighted
 	fallbackMu sync.Mutex // limits the download-and-upload fallback to one part at a time
 
-	mu     sync.Mutex
-	probed bool
-	err    error // why copies are unsupported; valid once probed is set
+	mu  sync.Mutex
+	err error // why copies are unsupported, or errNotProbed
 }
 
 // check returns nil if the object store is known to support range copies.
 func (c *copySupport) check() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.probed {
-		return errNotProbed
-	}
 	return c.err
 }
 
@@ -46,7 +42,6 @@ func (c *copySupport) check() error {
 func (c *copySupport) record(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.probed = true
 	c.err = err
 	return err
 }
@@ -226,24 +221,19 @@ func (w *draft) requestCopy(part int32, from Range) error {
 // same version. It also checks the size of the new object. This detects copies of the wrong bytes,
 // and copies of the wrong length, which shift all the data that follows.
 func (w *draft) verifyCopies(ctx context.Context) error {
-	var group errgroup.Group
-	group.SetLimit(maxConcurrentCopies)
-	for _, c := range w.copied {
-		group.Go(func() error {
-			want, _, err := w.backend.fetch(ctx, c.from.Location, byteRange{off: c.from.Offset, length: verifyBytes}, c.from.ETag)
-			if err != nil {
-				return fmt.Errorf("read source of copied range: %w", err)
-			}
-			got, info, err := w.backend.fetch(ctx, w.loc, byteRange{off: c.offset, length: verifyBytes}, "")
-			if err != nil {
-				return fmt.Errorf("read back copied range: %w", err)
-			}
-			if info.size != w.size || !bytes.Equal(want, got) {
-				return fmt.Errorf("the object store did not copy the requested range: offset %d of %d differs from %s/%s at offset %d",
-					c.offset, info.size, c.from.Root, c.from.Key, c.from.Offset)
-			}
-			return nil
-		})
-	}
-	return group.Wait() //nolint:wrapcheck // Wrapped above.
+	return parallel.ForEach(ctx, maxConcurrentCopies, w.copied, func(ctx context.Context, _ int, c copiedRange) error {
+		want, _, err := w.backend.fetch(ctx, c.from.Location, byteRange{off: c.from.Offset, length: verifyBytes}, c.from.ETag)
+		if err != nil {
+			return fmt.Errorf("read source of copied range: %w", err)
+		}
+		got, info, err := w.backend.fetch(ctx, w.loc, byteRange{off: c.offset, length: verifyBytes}, "")
+		if err != nil {
+			return fmt.Errorf("read back copied range: %w", err)
+		}
+		if info.size != w.size || !bytes.Equal(want, got) {
+			return fmt.Errorf("the object store did not copy the requested range: offset %d of %d differs from %s/%s at offset %d",
+				c.offset, info.size, c.from.Root, c.from.Key, c.from.Offset)
+		}
+		return nil
+	})
 }

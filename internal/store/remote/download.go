@@ -149,14 +149,11 @@ func parseContentRange(out Response) (total, first int64, err error) {
 		return *out.ContentLength, 0, nil
 	}
 
-	span, size, found := strings.Cut(strings.TrimPrefix(cr, "bytes "), "/")
+	span, size, _ := strings.Cut(strings.TrimPrefix(cr, "bytes "), "/")
 	start, _, hasRange := strings.Cut(span, "-")
-	if found && hasRange {
-		if first, err = strconv.ParseInt(start, 10, 64); err == nil {
-			total, err = strconv.ParseInt(size, 10, 64)
-		}
-	}
-	if !found || !hasRange || err != nil {
+	first, startErr := strconv.ParseInt(start, 10, 64)
+	total, sizeErr := strconv.ParseInt(size, 10, 64)
+	if !hasRange || startErr != nil || sizeErr != nil {
 		return 0, 0, fmt.Errorf("the object store returned the content range %q, which does not specify the object size", cr)
 	}
 	return total, first, nil

@@ -200,11 +200,8 @@ func (f *file) cacheBlock(blk block, tail bool) {
 	case tail:
 		f.tail = blk
 	default:
-		if len(f.windows) < maxWindows {
-			f.windows = append(f.windows, block{})
-		}
-		copy(f.windows[1:], f.windows)
-		f.windows[0] = blk
+		kept := f.windows[:min(len(f.windows), maxWindows-1)]
+		f.windows = slices.Insert(kept, 0, blk)
 	}
 }
 

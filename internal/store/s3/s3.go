@@ -116,12 +116,8 @@ func LoadAWSConfig(ctx context.Context, o store.S3Options) (aws.Config, error) {
 	loadOptions := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(credentialClient),
 		config.WithEndpointCredentialOptions(func(eo *endpointcreds.Options) { eo.HTTPClient = credentialClient }),
-	}
-	if o.Region != "" {
-		loadOptions = append(loadOptions, config.WithRegion(o.Region))
-	}
-	if o.Profile != "" {
-		loadOptions = append(loadOptions, config.WithSharedConfigProfile(o.Profile))
+		config.WithRegion(o.Region),
+		config.WithSharedConfigProfile(o.Profile),
 	}
 	if o.AccessKeyID != "" {
 		loadOptions = append(loadOptions, config.WithCredentialsProvider(

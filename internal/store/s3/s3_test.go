@@ -116,7 +116,7 @@ func TestS3Options_CredentialsComeFromOneSource(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, got.signer)
 
-	got, err = newSettings(store.S3Options{}, map[string]string{propCompat: "true", propClientRegion: "r2"})
+	got, err = newSettings(store.S3Options{}, map[string]string{propCompat: "true", store.PropClientRegion: "r2"})
 	require.NoError(t, err)
 	require.Equal(t, settings{S3Options: store.S3Options{Interop: true, Region: "r2"}}, got)
 }

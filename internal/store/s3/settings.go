@@ -20,7 +20,6 @@ import (
 const (
 	propEndpoint      = "s3.endpoint"
 	propRegion        = "s3.region"
-	propClientRegion  = "client.region"
 	propPathStyle     = "s3.path-style-access"
 	propVirtualStyle  = "s3.force-virtual-addressing"
 	propCompat        = "s3.compat-mode"
@@ -64,7 +63,7 @@ func newSettings(options store.S3Options, props map[string]string) (settings, er
 		o.signer = signerEndpoint(props)
 	}
 	o.Endpoint = cmp.Or(o.Endpoint, props[propEndpoint])
-	o.Region = cmp.Or(o.Region, props[propRegion], props[propClientRegion])
+	o.Region = cmp.Or(o.Region, props[propRegion], props[store.PropClientRegion])
 
 	// Vended credentials already belong to a role, and are not allowed to assume another.
 	if isVended := o.AccessKeyID == "" && props[store.PropSessionToken] != ""; !isVended && o.signer == "" {

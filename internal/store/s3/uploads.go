@@ -35,18 +35,18 @@ func (b *Backend) AbortUploads(ctx context.Context, prefix string, age time.Dura
 
 	var paths []string
 	now := b.client.server.Now()
-	for _, upload := range uploads {
-		abandoned := !now.IsZero() && upload.Initiated != nil && now.Sub(*upload.Initiated) >= age
+	for _, listed := range uploads {
+		abandoned := !now.IsZero() && listed.Initiated != nil && now.Sub(*listed.Initiated) >= age
 		if !abandoned {
 			continue
 		}
+		u := upload{api: b.client.api, loc: remote.Location{Bucket: loc.Bucket, Key: aws.ToString(listed.Key)}, id: listed.UploadId}
 		if !dryRun {
-			_, err := b.client.api.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &loc.Bucket, Key: upload.Key, UploadId: upload.UploadId})
-			if err != nil && remote.ErrorCode(err) != "NoSuchUpload" {
+			if err := u.Abort(ctx); err != nil {
 				return paths, remote.TranslateError(err)
 			}
 		}
-		paths = append(paths, loc.Root+"/"+aws.ToString(upload.Key))
+		paths = append(paths, loc.Root+"/"+u.loc.Key)
 	}
 
 	if b.client.serverIs("MinIO") {

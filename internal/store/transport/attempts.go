@@ -66,10 +66,8 @@ func (p *PublishRequest) send(req *http.Request, do func(*http.Request) (*http.R
 
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {
-		timer := time.NewTimer(publishGracePeriod)
-		defer timer.Stop()
 		select {
-		case <-timer.C:
+		case <-time.After(publishGracePeriod):
 			cancel(context.Cause(parent))
 		case <-ctx.Done():
 		}
