@@ -64,8 +64,8 @@ type Backend interface {
 	IsMetastore() bool
 
 	// LoadTable returns a table's current version and the configuration of its FileIO, which must not
-	// depend on table properties. The table's own FileIO is not used. For a missing table, the error wraps
-	// ErrNoSuchTable.
+	// depend on table properties. The table's own FileIO is not used. Its column defaults must be resolved
+	// (metadatajson.ResolveDefaults). For a missing table, the error wraps ErrNoSuchTable.
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error)
 	// LoadHeader implements Catalog.LoadHeader.
 	LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error)

@@ -111,16 +111,7 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 		allowLocal: c.isOnThisMachine(ctx, tbl), ownDirs: c.ownDirs(tbl, loaded.storageConfig),
 	}
 	files.adopt(loaded)
-	tbl = table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c)
-	if !c.IsMetastore() {
-		return tbl, nil // The column defaults were resolved from the catalog's response.
-	}
-
-	meta, err := WithColumnDefaults(ctx, tbl)
-	if err != nil {
-		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), err)
-	}
-	return table.New(ident, meta, tbl.MetadataLocation(), files.fs, c), nil
+	return table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c), nil
 }
 
 // LoadHeader returns the UUID, location and properties of a table. It requests neither credentials nor

@@ -13,6 +13,7 @@ import (
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -107,14 +108,7 @@ const (
 )
 
 // ErrView reports that a name belongs to a view. It wraps iceberg-go's ErrNoSuchTable.
-var ErrView error = viewError{}
-
-type viewError struct{}
-
-func (viewError) Error() string {
-	return "it is a view, which has no data files; name the tables that it reads"
-}
-func (viewError) Unwrap() error { return icecat.ErrNoSuchTable }
+var ErrView = outcome.Mark(icecat.ErrNoSuchTable, errors.New("it is a view, which has no data files; name the tables that it reads"))
 
 // annotateLoadError is like annotateError, but suggests similar names if the table is missing.
 func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier, err error) error {

@@ -21,31 +21,33 @@ import (
 	"compactor/internal/tablename"
 )
 
+// listItem is one result of a listing.
+type listItem struct {
+	id  table.Identifier
+	err error
+}
+
 // ListTables yields the tables of a namespace and stops after an error. It fails promptly if ctx is
 // done or a page takes longer than the catalog's timeout.
 func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) iter.Seq2[table.Identifier, error] {
-	type result struct {
-		id  table.Identifier
-		err error
-	}
 	return func(yield func(table.Identifier, error) bool) {
 		listCtx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 
 		// List in a goroutine, because the client ignores cancellation while it fetches a token.
-		names := make(chan result)
+		names := make(chan listItem)
 		go func() {
 			defer close(names)
 			for id, err := range c.Client().ListTables(c.backend.Context(listCtx), namespace) {
 				select {
-				case names <- result{id, err}:
+				case names <- listItem{id, err}:
 				case <-listCtx.Done():
 					return
 				}
 			}
 		}()
 
-		next := func() (result, bool) {
+		next := func() (listItem, bool) {
 			pageCtx, done := c.withTimeout(ctx)
 			defer done()
 			select {
@@ -55,7 +57,7 @@ func (c *Catalog) ListTables(ctx context.Context, namespace table.Identifier) it
 				}
 				return n, more || n.err != nil
 			case <-pageCtx.Done():
-				return result{err: context.Cause(pageCtx)}, true
+				return listItem{err: context.Cause(pageCtx)}, true
 			}
 		}
 
@@ -116,8 +118,10 @@ func (c *Catalog) Walk(ctx context.Context, include func(namespace table.Identif
 			}
 
 			for _, l := range batch {
-				if !l.yieldAll(yield) {
-					return
+				for _, item := range l.items {
+					if !yield(item.id, item.err) {
+						return
+					}
 				}
 				queue = append(queue, l.children...)
 			}
@@ -131,39 +135,23 @@ const ConcurrentLookups = parallel.Requests / 4
 
 // namespaceListing holds the contents of a namespace.
 type namespaceListing struct {
-	namespace        table.Identifier
-	tables, children []table.Identifier
-	errs             []error
+	namespace table.Identifier
+	items     []listItem // the tables, and then the namespace itself with each error
+	children  []table.Identifier
 }
 
 func (l *namespaceListing) read(ctx context.Context, c *Catalog) {
 	for id, err := range c.ListTables(ctx, l.namespace) {
 		if err != nil {
-			l.errs = append(l.errs, err)
-			break
+			id = l.namespace
 		}
-		l.tables = append(l.tables, id)
+		l.items = append(l.items, listItem{id, err})
 	}
 
 	var err error
 	if l.children, err = c.childNamespaces(ctx, l.namespace); err != nil {
-		l.errs = append(l.errs, err)
+		l.items = append(l.items, listItem{l.namespace, err})
 	}
-}
-
-// yieldAll yields the tables and then the errors. It returns false as soon as yield does.
-func (l *namespaceListing) yieldAll(yield func(table.Identifier, error) bool) bool {
-	for _, id := range l.tables {
-		if !yield(id, nil) {
-			return false
-		}
-	}
-	for _, err := range l.errs {
-		if !yield(l.namespace, err) {
-			return false
-		}
-	}
-	return true
 }
 
 // childNamespaces returns the namespaces directly under ns. A REST catalog without nested namespaces

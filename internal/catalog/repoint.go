@@ -19,7 +19,7 @@ var ErrLoadsThroughServer = fmt.Errorf("a REST catalog cannot replace the metada
 	"by a SQL, Glue or Hive catalog, configure that catalog instead; otherwise stop the writers, remove the entry without purging files, "+
 	"and register the metadata file: %w", outcome.ErrSkipped)
 
-// MovedError returns the conflict of a Repoint whose entry no longer points to from.
+// MovedError returns the conflict of a commit or a Repoint whose entry no longer points to from.
 func MovedError(from string) error {
 	return fmt.Errorf("%w: the metadata location is no longer %s", table.ErrCommitFailed, from)
 }

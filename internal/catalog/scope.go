@@ -53,7 +53,7 @@ func (c *Catalog) isVended(dir string, props map[string]string) bool {
 		return own.GCS.CredentialsFile == "" && isFromCatalog(store.PropGoogleToken)
 	case "abfs":
 		_, account, _ := strings.Cut(authority, "@")
-		return own.Azure == store.AzureOptions{Endpoint: own.Azure.Endpoint} && isFromCatalog(store.PropAzureToken+account)
+		return !own.Azure.HasCredentials() && isFromCatalog(store.PropAzureToken+account)
 	}
 	return false
 }

@@ -25,7 +25,7 @@ type Version struct {
 	Location string
 	Metadata table.Metadata
 	Bytes    int    // of the JSON
-	Document []byte // the JSON, if a commit needs it
+	Document []byte // the JSON, in a metastore
 
 	addedAt time.Time
 }

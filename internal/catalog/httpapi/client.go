@@ -133,9 +133,8 @@ func (c *Client) send(rt *http.Transport, req *http.Request) (*http.Response, er
 
 	c.recordServer(resp)
 	resp.Body = &boundedBody{ReadCloser: resp.Body, cancel: cleanup}
-	c.redactErrorBody(req, resp)
-	if resp.StatusCode >= http.StatusBadRequest && req.Method != http.MethodHead && !IsTokenRequest(req) {
-		normalizeErrorBody(resp)
+	if resp.StatusCode >= http.StatusBadRequest && req.Method != http.MethodHead {
+		c.normalizeErrorBody(req, resp)
 	}
 	return resp, nil
 }

@@ -19,13 +19,14 @@ const (
 	maxErrorMessageBytes = 500     // how much of a non-JSON body is quoted in the error
 )
 
-// normalizeErrorBody converts a non-JSON error response, such as a gateway's error page, to the REST
-// error format. Otherwise iceberg-go would report only a JSON syntax error. Read errors are ignored,
-// because a truncated response still has its status.
-func normalizeErrorBody(resp *http.Response) {
+// normalizeErrorBody redacts an error response, and converts one that is not JSON, such as a gateway's error
+// page, to the REST error format. Otherwise iceberg-go would report only a JSON syntax error. Read errors are
+// ignored, because a truncated response still has its status.
+func (c *Client) normalizeErrorBody(req *http.Request, resp *http.Response) {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes))
 	_ = resp.Body.Close()
-	if !json.Valid(body) {
+	body = c.redactErrorBody(req, body)
+	if !IsTokenRequest(req) && !json.Valid(body) {
 		message := strings.ToValidUTF8(string(body[:min(len(body), maxErrorMessageBytes)]), "")
 		message = fmt.Sprintf("HTTP status %d: %s", resp.StatusCode, strings.Join(strings.Fields(message), " "))
 		body, _ = json.Marshal(map[string]any{ // Encoding strings and numbers cannot fail.

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -40,18 +39,12 @@ func secretsOf(s catalog.Settings) []string {
 
 // redactErrorBody removes credentials from an error response before it becomes an error message. Some
 // servers and gateways quote the request that they reject.
-func (c *Client) redactErrorBody(req *http.Request, resp *http.Response) {
-	if resp.StatusCode < http.StatusBadRequest || req.Method == http.MethodHead {
-		return
-	}
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes)) // A truncated response still has its status.
-	_ = resp.Body.Close()
-
+func (c *Client) redactErrorBody(req *http.Request, body []byte) []byte {
 	_, token, _ := strings.Cut(req.Header.Get("Authorization"), " ")
 	for _, secret := range append([]string{token, req.Header.Get("X-Amz-Security-Token")}, c.secrets...) {
 		if len(secret) >= minSecretLength {
 			body = bytes.ReplaceAll(body, []byte(secret), []byte(redact.Placeholder))
 		}
 	}
-	ReplaceBody(resp, body)
+	return body
 }

@@ -115,7 +115,11 @@ func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.
 		}
 		return nil, nil, err
 	}
-	return table.New(ident, v.Metadata, v.Location, nil, nil), store.Config{"": t.properties}, nil
+	meta, err := metadatajson.ResolveDefaults(v.Metadata, func() ([]byte, error) { return v.Document, nil })
+	if err != nil {
+		return nil, nil, err
+	}
+	return table.New(ident, meta, v.Location, nil, nil), store.Config{"": t.properties}, nil
 }
 
 // readVersion parses the metadata file at location, subject to store.WithReadLimit.

@@ -50,8 +50,8 @@ func newDelegationPolicy(o catalog.Options) delegationPolicy {
 	s := o.Storage
 	storageProfile := s.S3.Profile != "" && !o.Catalog.SigV4 // With SigV4, the profile may be for the catalog alone.
 	return delegationPolicy{
-		s3:    s.S3.AccessKeyID != "" || storageProfile || o.Catalog.Properties[propAccessKeyID] != "" || store.RoleARN(o.Catalog.Properties) != "",
-		azure: s.Azure != store.AzureOptions{Endpoint: s.Azure.Endpoint},
+		s3:    s.S3.AccessKeyID != "" || storageProfile || o.Catalog.Properties[store.PropAccessKeyID] != "" || store.RoleARN(o.Catalog.Properties) != "",
+		azure: s.Azure.HasCredentials(),
 		gcs:   s.GCS.CredentialsFile != "" || s.GCS.NoAuth,
 	}
 }

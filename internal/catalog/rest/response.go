@@ -2,7 +2,6 @@ package rest
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 
@@ -11,14 +10,8 @@ import (
 
 // rewriteConfig removes snapshot-loading-mode from the overrides in a /v1/config response, where it
 // would take precedence over the client's setting. It also records any uri override.
-func (t *transport) rewriteConfig(resp *http.Response) error {
-	body, err := io.ReadAll(resp.Body)
-	if cerr := resp.Body.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
-		return fmt.Errorf("read catalog configuration: %w", err)
-	}
+func (t *transport) rewriteConfig(resp *http.Response) {
+	body, _ := io.ReadAll(resp.Body) // bufferResponse has put it in memory.
 
 	var conf, overrides map[string]json.RawMessage
 	if json.Unmarshal(body, &conf) == nil && json.Unmarshal(conf["overrides"], &overrides) == nil {
@@ -28,14 +21,9 @@ func (t *transport) rewriteConfig(resp *http.Response) error {
 		}
 		if _, has := overrides[propSnapshotMode]; has {
 			delete(overrides, propSnapshotMode)
-			if conf["overrides"], err = json.Marshal(overrides); err == nil {
-				body, err = json.Marshal(conf)
-			}
-			if err != nil {
-				return fmt.Errorf("rewrite catalog configuration: %w", err)
-			}
+			conf["overrides"], _ = json.Marshal(overrides) // Encoding decoded JSON cannot fail.
+			body, _ = json.Marshal(conf)
 		}
 	}
 	httpapi.ReplaceBody(resp, body)
-	return nil
 }

@@ -87,7 +87,6 @@ func (b *backend) Connect(ctx context.Context, storage *backends.Store) (err err
 	if err != nil {
 		return err
 	}
-	opts = append(opts, icerest.WithCustomTransport(t))
 
 	var config []byte
 	ctx, cancel := b.WithTimeout(withRecordedBody(ctx, &config))
@@ -114,19 +113,16 @@ func (b *backend) clientOptions(ctx context.Context) ([]icerest.Option, error) {
 	maps.Copy(props, s.Properties)
 	// If the server sent only referenced snapshots, the files of all others would look like orphans.
 	props[propSnapshotMode] = string(icerest.SnapshotModeAll)
-	opts := []icerest.Option{icerest.WithAdditionalProps(props)}
-
-	for _, option := range []struct {
-		value string
-		with  func(string) icerest.Option
-	}{
-		{s.Warehouse, icerest.WithWarehouseLocation}, {s.Credential, icerest.WithCredential}, {s.Token, icerest.WithOAuthToken}, {s.Scope, icerest.WithScope},
+	opts := []icerest.Option{
+		icerest.WithAdditionalProps(props),
+		icerest.WithCustomTransport(b.transport),
+		icerest.WithWarehouseLocation(s.Warehouse),
+		icerest.WithCredential(s.Credential),
+		icerest.WithOAuthToken(s.Token),
+		icerest.WithScope(s.Scope),
 		// iceberg-go omits these from the first token request if they are passed as properties.
-		{props["audience"], icerest.WithAudience}, {props["resource"], icerest.WithResource},
-	} {
-		if option.value != "" {
-			opts = append(opts, option.with(option.value))
-		}
+		icerest.WithAudience(props["audience"]),
+		icerest.WithResource(props["resource"]),
 	}
 
 	if b.userAgent != "" {

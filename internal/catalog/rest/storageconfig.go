@@ -23,13 +23,6 @@ import (
 // table's owner choose endpoints, signers and credentials. This file builds that configuration from
 // the operator's settings and the catalog's responses instead (docs/adr/0011-table-metadata-is-untrusted.md).
 
-const (
-	propRemoteSigning = "s3.remote-signing-enabled"
-	propAccessKeyID   = "s3.access-key-id"
-	propClientRegion  = "client.region"
-	propDeleteEnabled = "s3.delete-enabled"
-)
-
 type recordedBodyKey struct{}
 
 // withRecordedBody returns a context in which the transport stores the body of each read response in body.
@@ -63,7 +56,7 @@ func mergeCatalogConfig(s catalog.Settings, body []byte) (map[string]string, err
 
 	// S3 Tables keeps its buckets in the region of the catalog.
 	if service := cmp.Or(s.SigningName, config["rest.signing-name"]); service == "s3" || service == "s3tables" {
-		config[propClientRegion] = cmp.Or(config[propClientRegion], s.SigningRegion, config["rest.signing-region"])
+		config[store.PropClientRegion] = cmp.Or(config[store.PropClientRegion], s.SigningRegion, config["rest.signing-region"])
 	}
 	return config, nil
 }
@@ -120,8 +113,8 @@ func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (store.Confi
 		return nil, fmt.Errorf("decode table configuration: %w", err)
 	}
 
-	vended := response.Config[propAccessKeyID] != "" ||
-		slices.ContainsFunc(response.Credentials, func(c icerest.StorageCredential) bool { return c.Config[propAccessKeyID] != "" })
+	vended := response.Config[store.PropAccessKeyID] != "" ||
+		slices.ContainsFunc(response.Credentials, func(c icerest.StorageCredential) bool { return c.Config[store.PropAccessKeyID] != "" })
 
 	// A catalog may copy table properties into config, so an entry that equals a table property may
 	// have come from the table's owner.
@@ -140,8 +133,8 @@ func (b *backend) tableStorageConfig(tbl *table.Table, body []byte) (store.Confi
 		b.transport.delegation.discardDelegated(props, b.settings.Properties)
 
 		// A table's owner may forbid deletes, as with gc.enabled, but never allow them.
-		if value := untrusted[propDeleteEnabled]; strings.EqualFold(value, "false") {
-			props[propDeleteEnabled] = value
+		if value := untrusted[store.PropDeleteEnabled]; strings.EqualFold(value, "false") {
+			props[store.PropDeleteEnabled] = value
 		}
 		if err := b.transport.tls.checkStorage(props); err != nil {
 			return nil, err
@@ -162,7 +155,7 @@ func configByPrefix(shared map[string]string, credentials []icerest.StorageCrede
 	config := store.Config{"": shared}
 	for _, credential := range credentials {
 		props := maps.Clone(shared)
-		if key := credential.Config[propAccessKeyID]; key != "" && key != shared[propAccessKeyID] {
+		if key := credential.Config[store.PropAccessKeyID]; key != "" && key != shared[store.PropAccessKeyID] {
 			// A session token and its expiration belong to one key.
 			maps.DeleteFunc(props, func(name, _ string) bool { return strings.HasPrefix(name, store.PropSessionToken) })
 		}
@@ -171,7 +164,7 @@ func configByPrefix(shared map[string]string, credentials []icerest.StorageCrede
 	}
 
 	// A table must not obtain the job's own identity by referring to a file outside all prefixes.
-	if fallback := config[""]; fallback[propAccessKeyID] == "" && fallback[store.PropGoogleToken] == "" {
+	if fallback := config[""]; fallback[store.PropAccessKeyID] == "" && fallback[store.PropGoogleToken] == "" {
 		config[""] = config.For(metadataLocation)
 	}
 	return config
@@ -182,11 +175,11 @@ func configByPrefix(shared map[string]string, credentials []icerest.StorageCrede
 // requirement of the catalog, such as encryption, by repeating it.
 func safeWhenEchoed(name, value string, vended bool) bool {
 	switch name {
-	case "s3.region", propClientRegion, "s3.path-style-access", "s3.sse.key", "s3.write.storage-class":
+	case "s3.region", store.PropClientRegion, "s3.path-style-access", "s3.sse.key", "s3.write.storage-class":
 		return value != ""
 	case "s3.sse.type":
 		return value != "" && !strings.EqualFold(value, "none")
-	case propRemoteSigning:
+	case store.PropRemoteSigning:
 		return strings.EqualFold(value, "true") && !vended
 	}
 	return strings.HasPrefix(name, "s3.write.tags.")

@@ -86,12 +86,9 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	switch resp.StatusCode {
 	case http.StatusOK:
-		err = t.rewriteConfig(resp)
+		t.rewriteConfig(resp)
 	case http.StatusNotFound:
-		err = errors.Join(errNoCatalog, resp.Body.Close())
-	}
-	if err != nil {
-		return nil, err
+		return nil, errors.Join(errNoCatalog, resp.Body.Close())
 	}
 	return resp, nil
 }

@@ -255,7 +255,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 			return fmt.Errorf("count updated rows: %w", err)
 		}
 		if swapped == 0 {
-			return fmt.Errorf("%w: the metadata location is no longer %s", table.ErrCommitFailed, current)
+			return catalog.MovedError(current)
 		}
 		return nil
 	}
