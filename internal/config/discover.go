@@ -13,6 +13,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/catalog/sql"
 )
@@ -212,7 +213,7 @@ func (m *merger) requestsOtherCatalog() (Origin, bool) {
 
 	name := m.requested(keyCatalogName)
 	selectsWithinDatabase := ownName == "" && ownType == sql.Name
-	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, defaultCatalogName))
+	return name.origin, name.raw != "" && !selectsWithinDatabase && !strings.EqualFold(name.raw, cmp.Or(ownName, catalog.DefaultName))
 }
 
 func (m *merger) sameURI(a, b string) bool {

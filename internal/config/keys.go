@@ -18,8 +18,6 @@ const (
 	modeFile      = "file"
 	modeNone      = "none"
 
-	defaultCatalogName = "default"
-
 	keyCatalogType = "catalog.type"
 	keyCatalogName = "catalog.name"
 	keyCatalogURI  = "catalog.uri"

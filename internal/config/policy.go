@@ -154,7 +154,7 @@ func (c *Config) OptOut(table string, props map[string]string, step string) stri
 	return ""
 }
 
-// policyOfProperties returns the valid settings in a table's properties, and the invalid ones.
+// policyOfProperties returns the settings in a table's properties. Only the valid ones are in owner.Set.
 func policyOfProperties(props map[string]string) (owner TablePolicy, invalid Violations) {
 	owner.Set = map[string]Origin{}
 	for _, k := range policyKeys() {
@@ -257,7 +257,7 @@ func (k *key) property(props map[string]string) (name, raw string, ok bool) {
 // maxPropertyBytes bounds the time and the stack that parsing a table property takes.
 const maxPropertyBytes = 8 << 10
 
-// assignProperty stores a property in p if its value is valid. Iceberg's own properties have no limits in
+// assignProperty stores a property in p and validates it. Iceberg's own properties have no limits in
 // Iceberg Java, so a positive value outside the key's range is valid too.
 func (k *key) assignProperty(p *Policy, name, raw string) error {
 	if len(raw) > maxPropertyBytes {
@@ -284,14 +284,10 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 		}
 	}
 
-	candidate := k.newValue()
-	if err := parseInto(candidate, raw); err != nil {
+	if err := parseInto(k.field(p), raw); err != nil {
 		return err
 	}
-	if err := k.check(candidate); err != nil {
-		return err
-	}
-	return parseInto(k.field(p), raw)
+	return k.check(k.field(p))
 }
 
 func tableEntryKeys() []*key {

@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/catalog/sql"
 )
@@ -41,7 +42,7 @@ func (m *merger) discoverPyIceberg() error {
 	violations := py.readFile(path, raw)
 	py.readEnv(m)
 
-	only := py.catalogs[defaultCatalogName]
+	only := py.catalogs[catalog.DefaultName]
 	m.cfg.Discovery.AcceptsAnyName = len(py.catalogs) == 1 && only != nil && only.kind() == sql.Name
 
 	m.dropOtherPyCatalogs(py)
@@ -100,17 +101,14 @@ func (py *pyConfig) find(name string) *pyCatalog {
 // selectPyCatalog returns the requested catalog, the default one or the only one. If flags have
 // identified a catalog, it need not be among PyIceberg's.
 func (m *merger) selectPyCatalog(py *pyConfig, identified bool) *pyCatalog {
-	want := m.requested(keyCatalogName)
-	if want.raw == "" {
-		want = m.file.settings[keyCatalogName]
-	}
+	want := firstSetting(m.requested(keyCatalogName), m.file.settings[keyCatalogName])
 	if want.raw == "" && (!identified || m.cfg.Discovery.AcceptsAnyName || py.find(py.defaultCatalog.raw) != nil) {
 		want = py.defaultCatalog
 	}
 
 	entryName := want.raw
 	if entryName == "" || m.cfg.Discovery.AcceptsAnyName {
-		entryName = defaultCatalogName
+		entryName = catalog.DefaultName
 	}
 	if c := py.find(entryName); c != nil {
 		if want.raw != "" {

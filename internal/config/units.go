@@ -37,10 +37,7 @@ func ParseDuration(raw string) (Duration, error) {
 			return 0, fmt.Errorf("%q is too long", raw)
 		}
 		total = time.Duration(days) * day
-		s = rest
-		if s == "" {
-			return Duration(total), nil
-		}
+		s = cmp.Or(rest, "0")
 	}
 
 	if s == "" || s[0] == '-' || s[0] == '+' {
@@ -97,18 +94,13 @@ const maxNumberLength = 32
 // and therefore invalid.
 func ParseSize(raw string) (Size, error) {
 	s := strings.TrimSpace(raw)
-	end := strings.IndexFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
-	number := s
-	unit := ""
-	if end >= 0 {
-		number = s[:end]
-		unit = strings.TrimSpace(s[end:])
-	}
+	unit := strings.TrimLeft(s, "0123456789.")
+	number := strings.TrimSuffix(s, unit)
 	if number == "" || len(number) > maxNumberLength {
 		return 0, fmt.Errorf("%q is not a size: use a number of bytes or a value such as 128MiB", raw)
 	}
 
-	factor, err := unitBytes(raw, unit)
+	factor, err := unitBytes(raw, strings.TrimSpace(unit))
 	if err != nil {
 		return 0, err
 	}
@@ -141,18 +133,14 @@ func unitBytes(raw, unit string) (int64, error) {
 
 // String formats s in the largest unit that divides it exactly. ParseSize accepts the result.
 func (s Size) String() string {
-	number := int64(s)
-	name := ""
 	if s == 0 {
 		return "0"
 	}
+	largest := sizeUnit{bytes: 1}
 	for _, u := range sizeUnits() {
-		if n := int64(s) / u.bytes; n*u.bytes == int64(s) && u.bytes > 1 && abs(n) < abs(number) {
-			number = n
-			name = u.name
+		if u.bytes > largest.bytes && int64(s)%u.bytes == 0 {
+			largest = u
 		}
 	}
-	return strconv.FormatInt(number, 10) + name
+	return strconv.FormatInt(int64(s)/largest.bytes, 10) + largest.name
 }
-
-func abs(n int64) int64 { return max(n, -n) }

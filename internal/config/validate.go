@@ -106,7 +106,6 @@ func (c *Config) displayName(name string) string {
 
 func (c *Config) checkCatalog(v *Violations) {
 	cat := &c.Catalog
-	c.rejectIf(v, c.Claim.Realm == "" && strings.Contains(cat.Warehouse, `"`), keyClaimRealm, "is required because catalog.warehouse contains a double quote")
 	if c.catalogOptional && !c.HasCatalog() {
 		return
 	}

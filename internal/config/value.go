@@ -66,10 +66,7 @@ func ParseRatio(raw string) (float64, error) {
 // parseProperties parses comma-separated name=value pairs, as used in environment variables.
 func parseProperties(raw string) (Properties, error) {
 	out := Properties{}
-	for pair := range strings.SplitSeq(raw, ",") {
-		if strings.TrimSpace(pair) == "" {
-			continue
-		}
+	for _, pair := range splitList(raw) {
 		name, value, found := strings.Cut(pair, "=")
 		name = strings.TrimSpace(name)
 		if !found || name == "" {
