@@ -5,97 +5,72 @@ import (
 	"fmt"
 )
 
-// DeltaStrings concatenates delta-encoded byte array streams, which must all have the same
-// encoding. The zero value is empty. After an error its contents are invalid. It is not safe for
-// concurrent use.
-type DeltaStrings struct {
+// deltaStrings converts the byte arrays of a page between PLAIN and DELTA_LENGTH_BYTE_ARRAY or DELTA_BYTE_ARRAY.
+// The zero value is ready to use. After an error its contents are invalid. It is not safe for concurrent use.
+type deltaStrings struct {
 	// prefixes holds the prefix lengths. It is used only for DELTA_BYTE_ARRAY.
-	prefixes  []int64
-	lengths   []int64 // lengths of the stored values or suffixes
-	bytes     []byte
-	plainSize int64
+	prefixes []int64
+	lengths  []int64 // lengths of the stored values or suffixes
+	bytes    []byte
 }
 
-// Reset empties s but retains its memory.
-func (s *DeltaStrings) Reset() {
-	*s = DeltaStrings{prefixes: s.prefixes[:0], lengths: s.lengths[:0], bytes: s.bytes[:0]}
+// reset empties s but retains its memory.
+func (s *deltaStrings) reset() {
+	*s = deltaStrings{prefixes: s.prefixes[:0], lengths: s.lengths[:0], bytes: s.bytes[:0]}
 }
-
-// PlainSize returns the size of the values in PLAIN encoding, in bytes.
-func (s *DeltaStrings) PlainSize() int64 { return s.plainSize }
 
 // plainLengthBytes is the size of a PLAIN byte array's length prefix.
 const plainLengthBytes = 4
 
-// AppendLengths appends a DELTA_LENGTH_BYTE_ARRAY stream of n values.
-func (s *DeltaStrings) AppendLengths(b []byte, n int) error {
-	start := len(s.lengths)
-	var err error
-	if s.lengths, b, err = DecodeDelta(s.lengths, b, n, Int32Bits); err != nil {
-		return fmt.Errorf("lengths: %w", err)
-	}
-	return s.appendData(s.lengths[start:], b)
-}
-
-// appendData appends b, whose size must equal the sum of lengths.
-func (s *DeltaStrings) appendData(lengths []int64, b []byte) error {
-	var size int64
-	for _, n := range lengths {
-		if n < 0 {
-			return fmt.Errorf("%w: negative value length %d", ErrCorrupt, n)
+// parse replaces the contents with a stream of n values, and returns their size in PLAIN encoding. If width is
+// positive, every DELTA_BYTE_ARRAY value must have that length.
+func (s *deltaStrings) parse(b []byte, e Encoding, n, width int) (plainSize int64, err error) {
+	s.reset()
+	if e == DeltaByteArray {
+		if s.prefixes, b, err = DecodeDelta(s.prefixes, b, n, Int32Bits); err != nil {
+			return 0, fmt.Errorf("prefixes: %w", err)
 		}
-		size += n
+	}
+	if s.lengths, b, err = DecodeDelta(s.lengths, b, n, Int32Bits); err != nil {
+		return 0, fmt.Errorf("lengths: %w", err)
+	}
+
+	var size int64
+	for _, length := range s.lengths {
+		if length < 0 {
+			return 0, fmt.Errorf("%w: negative value length %d", ErrCorrupt, length)
+		}
+		size += length
 	}
 	if size != int64(len(b)) {
-		return fmt.Errorf("%w: value lengths add up to %d, but the data size is %d", ErrCorrupt, size, len(b))
+		return 0, fmt.Errorf("%w: value lengths add up to %d, but the data size is %d", ErrCorrupt, size, len(b))
 	}
-
 	s.bytes = append(s.bytes, b...)
-	s.plainSize += size + plainLengthBytes*int64(len(lengths))
-	return nil
-}
-
-// AppendPrefixed appends a DELTA_BYTE_ARRAY stream of n values. If width is positive, every value
-// must have that length. A stream's first value has no prefix, so streams concatenate unchanged.
-func (s *DeltaStrings) AppendPrefixed(b []byte, n, width int) error {
-	start := len(s.lengths)
-	var err error
-	if s.prefixes, b, err = DecodeDelta(s.prefixes, b, n, Int32Bits); err != nil {
-		return fmt.Errorf("prefixes: %w", err)
-	}
-	if s.lengths, b, err = DecodeDelta(s.lengths, b, n, Int32Bits); err != nil {
-		return fmt.Errorf("suffixes: %w", err)
-	}
-	if err := s.appendData(s.lengths[start:], b); err != nil {
-		return err
-	}
 
 	prev := int64(0)
-	for i, prefix := range s.prefixes[start:] {
+	for i, prefix := range s.prefixes {
 		if prefix < 0 || prefix > prev {
-			return fmt.Errorf("%w: invalid prefix length %d after a value of length %d", ErrCorrupt, prefix, prev)
+			return 0, fmt.Errorf("%w: invalid prefix length %d after a value of length %d", ErrCorrupt, prefix, prev)
 		}
-		prev = prefix + s.lengths[start+i]
+		prev = prefix + s.lengths[i]
 		if width > 0 && prev != int64(width) {
-			return fmt.Errorf("%w: value has length %d, expected %d", ErrCorrupt, prev, width)
+			return 0, fmt.Errorf("%w: value has length %d, expected %d", ErrCorrupt, prev, width)
 		}
-		s.plainSize += prefix
+		size += prefix
 	}
-	return nil
+	return size + plainLengthBytes*int64(n), nil
 }
 
-// EncodeLengths appends the values in DELTA_LENGTH_BYTE_ARRAY to dst.
-func (s *DeltaStrings) EncodeLengths(dst []byte) []byte {
+// appendEncoded appends the stream of the values to dst.
+func (s *deltaStrings) appendEncoded(dst []byte, e Encoding) []byte {
+	if e == DeltaByteArray {
+		dst = EncodeDelta(dst, s.prefixes, Int32Bits)
+	}
 	return append(EncodeDelta(dst, s.lengths, Int32Bits), s.bytes...)
 }
 
-// EncodePrefixed appends the values in DELTA_BYTE_ARRAY to dst.
-func (s *DeltaStrings) EncodePrefixed(dst []byte) []byte {
-	return s.EncodeLengths(EncodeDelta(dst, s.prefixes, Int32Bits))
-}
-
 // appendPlain appends the complete values to dst, optionally with length prefixes.
-func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
+func (s *deltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
 	rest := s.bytes
 	previous := len(dst)
 	for i, length := range s.lengths {
@@ -117,9 +92,8 @@ func (s *DeltaStrings) appendPlain(dst []byte, withLengths bool) []byte {
 }
 
 // setPlain replaces the contents with valid PLAIN byte arrays.
-func (s *DeltaStrings) setPlain(plain []byte, sharePrefixes bool) {
-	s.Reset()
-	s.plainSize = int64(len(plain))
+func (s *deltaStrings) setPlain(plain []byte, sharePrefixes bool) {
+	s.reset()
 
 	var previous []byte
 	for len(plain) > 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	parquetgo "github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/encoding"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -42,50 +43,36 @@ func stringPages() (out [][]string) {
 	return out
 }
 
-func TestDeltaStrings_MergesPages(t *testing.T) {
-	var all []string
-	var lengths, prefixed DeltaStrings
-	plain := int64(0)
-	for _, values := range stringPages() {
-		b, offsets := flattenStrings(values)
-		raw, err := parquetgo.DeltaLengthByteArray.EncodeByteArray(nil, b, offsets)
-		require.NoError(t, err)
-		require.NoError(t, lengths.AppendLengths(raw, len(values)))
+func errorOf(_ int64, err error) error { return err }
 
-		raw, err = parquetgo.DeltaByteArray.EncodeByteArray(nil, b, offsets)
-		require.NoError(t, err)
-		require.NoError(t, prefixed.AppendPrefixed(raw, len(values), 0))
+func TestDeltaStrings_AgreesWithParquetGo(t *testing.T) {
+	var s deltaStrings
+	for e, reference := range map[Encoding]encoding.Encoding{DeltaLengthByteArray: &parquetgo.DeltaLengthByteArray, DeltaByteArray: &parquetgo.DeltaByteArray} {
+		for _, values := range stringPages() {
+			b, offsets := flattenStrings(values)
+			raw, err := reference.EncodeByteArray(nil, b, offsets)
+			require.NoError(t, err)
+			size, err := s.parse(raw, e, len(values), 0)
+			require.NoError(t, err)
+			assert.EqualValues(t, len(b)+4*len(values), size)
 
-		all = append(all, values...)
-		plain += int64(len(b) + 4*len(values))
+			b, offsets, err = reference.DecodeByteArray(nil, s.appendEncoded(nil, e), nil)
+			require.NoError(t, err)
+			assert.Equal(t, values, splitStrings(b, offsets))
+		}
 	}
-	for name, decoded := range map[string]*DeltaStrings{"lengths": &lengths, "prefixed": &prefixed} {
-		assert.Equal(t, plain, decoded.PlainSize(), name)
-	}
-
-	b, offsets, err := parquetgo.DeltaLengthByteArray.DecodeByteArray(nil, lengths.EncodeLengths(nil), nil)
-	require.NoError(t, err)
-	assert.Equal(t, all, splitStrings(b, offsets))
-
-	b, offsets, err = parquetgo.DeltaByteArray.DecodeByteArray(nil, prefixed.EncodePrefixed(nil), nil)
-	require.NoError(t, err)
-	assert.Equal(t, all, splitStrings(b, offsets))
-
-	lengths.Reset()
-	assert.Equal(t, DeltaStrings{lengths: []int64{}, bytes: []byte{}}, lengths)
 }
 
 func TestDeltaStrings_FixedLength(t *testing.T) {
 	values := []byte("abcdabceabffxxxx")
 	raw, err := parquetgo.DeltaByteArray.EncodeFixedLenByteArray(nil, values, 4)
 	require.NoError(t, err)
-	var s DeltaStrings
-	require.NoError(t, s.AppendPrefixed(raw, 4, 4))
-	require.NoError(t, s.AppendPrefixed(raw, 4, 4))
-	got, err := parquetgo.DeltaByteArray.DecodeFixedLenByteArray(nil, s.EncodePrefixed(nil), 4)
+	var s deltaStrings
+	require.NoError(t, errorOf(s.parse(raw, DeltaByteArray, 4, 4)))
+	got, err := parquetgo.DeltaByteArray.DecodeFixedLenByteArray(nil, s.appendEncoded(nil, DeltaByteArray), 4)
 	require.NoError(t, err)
-	assert.Equal(t, string(bytes.Repeat(values, 2)), string(got))
-	require.ErrorIs(t, s.AppendPrefixed(raw, 4, 5), ErrCorrupt)
+	assert.Equal(t, string(values), string(got))
+	require.ErrorIs(t, errorOf(s.parse(raw, DeltaByteArray, 4, 5)), ErrCorrupt)
 }
 
 func TestDeltaStrings_Corrupt(t *testing.T) {
@@ -104,7 +91,7 @@ func TestDeltaStrings_Corrupt(t *testing.T) {
 		"overflow":        join("abc", []int64{math.MaxInt32, math.MaxInt32}),
 		"too many values": join("abc", []int64{1, 1, 1}),
 	} {
-		require.ErrorIs(t, new(DeltaStrings).AppendLengths(raw, 2), ErrCorrupt, name)
+		require.ErrorIs(t, errorOf(new(deltaStrings).parse(raw, DeltaLengthByteArray, 2, 0)), ErrCorrupt, name)
 	}
 
 	for name, raw := range map[string][]byte{
@@ -118,13 +105,13 @@ func TestDeltaStrings_Corrupt(t *testing.T) {
 		"too many bytes":        join("abcd", []int64{0, 1}, []int64{2, 1}),
 		"fewer suffixes":        join("ab", []int64{0, 1}, []int64{2}),
 	} {
-		require.ErrorIs(t, new(DeltaStrings).AppendPrefixed(raw, 2, 0), ErrCorrupt, name)
+		require.ErrorIs(t, errorOf(new(deltaStrings).parse(raw, DeltaByteArray, 2, 0)), ErrCorrupt, name)
 	}
 
 	// The first value of a page cannot share a prefix with the previous page.
-	var s DeltaStrings
-	require.NoError(t, s.AppendPrefixed(join("abc", []int64{0, 2}, []int64{2, 1}), 2, 0))
-	require.ErrorIs(t, s.AppendPrefixed(join("x", []int64{2, 0}, []int64{1, 0}), 2, 0), ErrCorrupt)
+	var s deltaStrings
+	require.NoError(t, errorOf(s.parse(join("abc", []int64{0, 2}, []int64{2, 1}), DeltaByteArray, 2, 0)))
+	require.ErrorIs(t, errorOf(s.parse(join("x", []int64{2, 0}, []int64{1, 0}), DeltaByteArray, 2, 0)), ErrCorrupt)
 }
 
 func FuzzDeltaStrings(f *testing.F) {
@@ -142,26 +129,26 @@ func FuzzDeltaStrings(f *testing.F) {
 	}
 
 	f.Fuzz(func(t *testing.T, raw []byte, n uint16, width uint8, prefixed bool) {
-		decode := func(s *DeltaStrings, raw []byte) error { return s.AppendLengths(raw, int(n)) }
-		encode := (*DeltaStrings).EncodeLengths
+		e := DeltaLengthByteArray
 		if prefixed {
-			decode = func(s *DeltaStrings, raw []byte) error { return s.AppendPrefixed(raw, int(n), int(width)) }
-			encode = (*DeltaStrings).EncodePrefixed
+			e = DeltaByteArray
 		}
 
-		var decoded, roundTripped DeltaStrings
-		if decode(&decoded, raw) != nil {
+		var decoded, roundTripped deltaStrings
+		size, err := decoded.parse(raw, e, int(n), int(width))
+		if err != nil {
 			return
 		}
-		if limit := int64(n) * int64(len(raw)+4); decoded.PlainSize() < int64(4*int(n)) || decoded.PlainSize() > limit {
-			t.Fatalf("%d values of %d bytes out of %d", n, decoded.PlainSize(), len(raw))
+		if limit := int64(n) * int64(len(raw)+4); size < int64(4*int(n)) || size > limit {
+			t.Fatalf("%d values of %d bytes out of %d", n, size, len(raw))
 		}
 
-		encoded := encode(&decoded, nil)
-		if err := decode(&roundTripped, encoded); err != nil {
+		encoded := decoded.appendEncoded(nil, e)
+		sizeAfter, err := roundTripped.parse(encoded, e, int(n), int(width))
+		if err != nil {
 			t.Fatalf("round trip: %v", err)
 		}
-		if !bytes.Equal(encoded, encode(&roundTripped, nil)) || decoded.PlainSize() != roundTripped.PlainSize() {
+		if !bytes.Equal(encoded, roundTripped.appendEncoded(nil, e)) || size != sizeAfter {
 			t.Fatal("the round trip changed the values")
 		}
 	})
@@ -171,8 +158,8 @@ func TestDeltaStrings_FixedWidth(t *testing.T) {
 	values := []string{"aaaa", "aaab", "aaab", "bbbb", "bbcc"}
 	prefixes, lengths := []int64{0, 3, 4, 0, 2}, []int64{4, 1, 0, 4, 2}
 	stream := append(EncodeDelta(EncodeDelta(nil, prefixes, Int32Bits), lengths, Int32Bits), "aaaabbbbbcc"...)
-	var s DeltaStrings
-	require.NoError(t, s.AppendPrefixed(stream, len(values), 4))
+	var s deltaStrings
+	require.NoError(t, errorOf(s.parse(stream, DeltaByteArray, len(values), 4)))
 	assert.Equal(t, "levels"+"aaaaaaabaaabbbbbbbcc", string(s.appendPlain([]byte("levels"), false)))
-	require.ErrorIs(t, s.AppendPrefixed(stream, len(values), 5), ErrCorrupt)
+	require.ErrorIs(t, errorOf(s.parse(stream, DeltaByteArray, len(values), 5)), ErrCorrupt)
 }

@@ -16,7 +16,7 @@ type ValueCodec struct {
 	out      []byte
 	booleans []uint32
 	numbers  []int64
-	strings  DeltaStrings
+	strings  deltaStrings
 }
 
 // Decode returns n values in PLAIN encoding. ParseChunk must have accepted e for the column. The
@@ -77,19 +77,14 @@ func (c *ValueCodec) decodeIntegers(encoded []byte, desc ColumnDescriptor, n int
 // maxExpandedBytes limits the values of a DELTA_BYTE_ARRAY page, unless the page is nearly as large.
 const maxExpandedBytes = 256 << 20
 
-func (c *ValueCodec) decodeStrings(encoded []byte, e Encoding, desc ColumnDescriptor, n int) (err error) {
-	c.strings.Reset()
-	if e == DeltaByteArray {
-		err = c.strings.AppendPrefixed(encoded, n, desc.Width())
-	} else {
-		err = c.strings.AppendLengths(encoded, n)
-	}
+func (c *ValueCodec) decodeStrings(encoded []byte, e Encoding, desc ColumnDescriptor, n int) error {
+	size, err := c.strings.parse(encoded, e, n, desc.Width())
 	if err != nil {
 		return err
 	}
 
 	// Shared prefixes let a small page represent an arbitrary amount of data.
-	if size := c.strings.PlainSize(); size > max(maxExpandedBytes, 2*int64(len(encoded))) {
+	if size > max(maxExpandedBytes, 2*int64(len(encoded))) {
 		return &UnsupportedError{Rule: RulePageTooLarge, Detail: fmt.Sprintf("delta-encoded page expands to %d bytes", size)}
 	}
 	c.out = c.strings.appendPlain(c.out, desc.Type == ByteArray)
@@ -113,12 +108,9 @@ func (c *ValueCodec) Encode(plain []byte, e Encoding, desc ColumnDescriptor) []b
 			c.numbers = append(c.numbers, int64(v))
 		}
 		c.out = EncodeDelta(c.out, c.numbers, Int32Bits)
-	case e == DeltaLengthByteArray:
-		c.strings.setPlain(plain, false)
-		c.out = c.strings.EncodeLengths(c.out)
-	case e == DeltaByteArray:
-		c.strings.setPlain(plain, true)
-		c.out = c.strings.EncodePrefixed(c.out)
+	case e == DeltaLengthByteArray, e == DeltaByteArray:
+		c.strings.setPlain(plain, e == DeltaByteArray)
+		c.out = c.strings.appendEncoded(c.out, e)
 	default:
 		return plain
 	}

@@ -107,8 +107,8 @@ func TestValueCodec_EmptyDeltaStreams(t *testing.T) {
 
 func TestValueCodec_RejectsExpandingPrefixes(t *testing.T) {
 	const size, n = 64 << 10, 5000
-	s := DeltaStrings{prefixes: slices.Repeat([]int64{size}, n), lengths: make([]int64, n), bytes: make([]byte, size)}
+	s := deltaStrings{prefixes: slices.Repeat([]int64{size}, n), lengths: make([]int64, n), bytes: make([]byte, size)}
 	s.prefixes[0], s.lengths[0] = 0, size
-	_, err := new(ValueCodec).Decode(s.EncodePrefixed(nil), DeltaByteArray, ColumnDescriptor{Type: ByteArray}, n)
+	_, err := new(ValueCodec).Decode(s.appendEncoded(nil, DeltaByteArray), DeltaByteArray, ColumnDescriptor{Type: ByteArray}, n)
 	require.ErrorContains(t, err, string(RulePageTooLarge))
 }
