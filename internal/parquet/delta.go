@@ -160,10 +160,7 @@ func EncodeDelta(dst []byte, values []int64, size IntBits) []byte {
 
 // appendDeltaBlock appends one block, storing each delta relative to the minimum delta.
 func appendDeltaBlock(dst []byte, deltas []int64) []byte {
-	minDelta := deltas[0]
-	for _, d := range deltas {
-		minDelta = min(minDelta, d)
-	}
+	minDelta := slices.Min(deltas)
 	dst = binary.AppendVarint(dst, minDelta)
 
 	start := len(dst)

@@ -24,20 +24,6 @@ const (
 	FixedLenByteArray
 )
 
-// Width returns the size of a value in bytes, or 0 for booleans and byte arrays.
-func (t Type) Width() int {
-	switch t {
-	case Int32, Float:
-		return 4
-	case Int64, Double:
-		return 8
-	case Int96:
-		return 12
-	default:
-		return 0
-	}
-}
-
 // Repetition is the repetition type of a schema element.
 type Repetition int32
 

@@ -54,10 +54,18 @@ func (d ColumnDescriptor) IsFloat() bool { return d.Type == Float || d.Type == D
 
 // Width returns the size of a PLAIN value in bytes, or 0 for BOOLEAN and BYTE_ARRAY.
 func (d ColumnDescriptor) Width() int {
-	if d.Type == FixedLenByteArray {
+	switch d.Type {
+	case Int32, Float:
+		return 4
+	case Int64, Double:
+		return 8
+	case Int96:
+		return 12
+	case FixedLenByteArray:
 		return d.TypeLength
+	default:
+		return 0
 	}
-	return d.Type.Width()
 }
 
 // Page is a page of a column chunk. Its slices alias the chunk's bytes.
@@ -253,14 +261,6 @@ type PageParts struct {
 	Rep, Def, Values []byte
 }
 
-// PartsV2 splits a v2 page, leaving its values compressed. ParseChunk has validated the level
-// lengths.
-func (p *Page) PartsV2() PageParts {
-	rep := int(p.Header.DataV2.RepetitionLength)
-	def := int(p.Header.DataV2.DefinitionLength)
-	return PageParts{Rep: p.Body[:rep], Def: p.Body[rep : rep+def], Values: p.Body[rep+def:]}
-}
-
 // AppendLevels appends the levels to dst with length prefixes, as v1 pages store them.
 func AppendLevels(dst []byte, parts PageParts, desc ColumnDescriptor) []byte {
 	if desc.MaxRep > 0 {
@@ -289,7 +289,10 @@ func (p *Page) Decompress(c Codec, pool *CodecPool, buf []byte) (levels, plain, 
 	if plain, err = pool.Decode(c, buf, body, size); err != nil {
 		return nil, nil, buf, fmt.Errorf("split page: %w", err)
 	}
-	return levels, plain, reusableBuffer(buf, plain, c), nil
+	if c != Uncompressed && cap(plain) >= cap(buf) { // Uncompressed data aliases the chunk.
+		buf = plain
+	}
+	return levels, plain, buf, nil
 }
 
 // SplitPage decompresses a data page and splits it into sections. It uses buf as Decompress does.
@@ -316,14 +319,6 @@ func SplitPage(p *Page, c Codec, desc ColumnDescriptor, pool *CodecPool, buf []b
 	return parts, buf, nil
 }
 
-// reusableBuffer returns the larger of buf and used, unless used aliases an uncompressed chunk.
-func reusableBuffer(buf, used []byte, c Codec) []byte {
-	if c == Uncompressed || cap(used) < cap(buf) {
-		return buf
-	}
-	return used
-}
-
 // CutLengthPrefixed splits off a section with a 4-byte length prefix, such as levels or RLE
 // booleans.
 func CutLengthPrefixed(b []byte) (value, rest []byte, err error) {
@@ -334,12 +329,9 @@ func CutLengthPrefixed(b []byte) (value, rest []byte, err error) {
 	return b[4 : 4+n], b[4+n:], nil
 }
 
-// CountRows returns the number of rows that start in a page, given its repetition levels. It also
-// reports whether the page starts at a row boundary, which only v2 pages must.
+// CountRows returns the number of rows that start in a page of a repeated column, given its repetition levels.
+// It also reports whether the page starts at a row boundary, which only v2 pages must.
 func CountRows(p *Page, rep []byte, desc ColumnDescriptor) (rows int, startsRow bool, err error) {
-	if desc.MaxRep == 0 || p.NumValues() == 0 {
-		return p.NumValues(), true, nil
-	}
 
 	rows, first, err := CountRLE(rep, BitWidth(uint32(desc.MaxRep)), p.NumValues(), 0)
 	if err != nil {

@@ -89,7 +89,7 @@ func nextRun(b []byte, width uint, limit int) (r rleRun, rest []byte, err error)
 // unpackRLE appends n bit-packed values to dst. The caller must check that b is long enough.
 func unpackRLE(dst []uint32, b []byte, width uint, n int) []uint32 {
 	start := len(dst)
-	dst = growIndices(dst, n)
+	dst = slices.Grow(dst, n)[:start+n]
 	unpack(dst[start:], b, width)
 	return dst
 }
@@ -112,22 +112,12 @@ func unpack[T uint32 | int64](out []T, b []byte, width uint) {
 
 func appendRepeated(dst []uint32, v uint32, n int) []uint32 {
 	start := len(dst)
-	dst = growIndices(dst, n)
+	dst = slices.Grow(dst, n)[:start+n]
 	run := dst[start:]
 	for i := range run {
 		run[i] = v
 	}
 	return dst
-}
-
-// growIndices extends dst by n values without clearing them.
-func growIndices(dst []uint32, n int) []uint32 {
-	if need := len(dst) + n; need <= cap(dst) {
-		return dst[:need]
-	}
-	bigger := make([]uint32, len(dst)+n, max(len(dst)+n, 2*cap(dst)))
-	copy(bigger, dst)
-	return bigger
 }
 
 // CountRLE returns how many of the n encoded values equal want, and the first value. It does not

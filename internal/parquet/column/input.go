@@ -106,7 +106,7 @@ func (s *Source) countRows(p *parquet.Page, o Options) (rows int, startsRow bool
 	case s.desc.MaxRep == 0 || p.NumValues() == 0:
 		return p.NumValues(), true, nil
 	case p.IsV2():
-		return parquet.CountRows(p, p.PartsV2().Rep, s.desc)
+		return parquet.CountRows(p, p.Body[:p.Header.DataV2.RepetitionLength], s.desc) // ParseChunk has validated the length.
 	case len(s.Chunk.Pages) == 1:
 		return int(s.rows), true, nil // Repeated columns are always decoded, which checks this.
 	}

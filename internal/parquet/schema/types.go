@@ -2,13 +2,13 @@ package schema
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go"
 
 	"compactor/internal/parquet"
+	"compactor/internal/scalar"
 )
 
 // representation is a way to store an Iceberg type in Parquet (Iceberg specification, Appendix A).
@@ -57,11 +57,6 @@ func geospatial(kind parquet.LogicalKind, crs string, algorithm int) []represent
 	return []representation{{typ: parquet.ByteArray, logical: parquet.LogicalType{Kind: kind, CRS: crs, Algorithm: int32(max(0, algorithm))}}}
 }
 
-// decimalLength returns the number of bytes that hold every decimal of the given precision, with its sign.
-func decimalLength(precision int) int32 {
-	return int32(math.Ceil((float64(precision)*math.Log2(10) + 1) / 8))
-}
-
 // representationsOf returns the representations of t. The first is the default.
 func representationsOf(t iceberg.Type) []representation {
 	switch t := t.(type) {
@@ -73,7 +68,7 @@ func representationsOf(t iceberg.Type) []representation {
 		return geospatial(parquet.LogicalGeography, t.CRS(), slices.Index(edgeAlgorithms, t.Algorithm()))
 	case iceberg.DecimalType:
 		repr := representation{
-			typ: parquet.FixedLenByteArray, length: decimalLength(t.Precision()), converted: new(parquet.ConvertedDecimal),
+			typ: parquet.FixedLenByteArray, length: int32(scalar.DecimalBytes(t)), converted: new(parquet.ConvertedDecimal),
 			logical: parquet.LogicalType{Kind: parquet.LogicalDecimal, Precision: int32(t.Precision()), Scale: int32(t.Scale())},
 		}
 		reprs := []representation{repr}
