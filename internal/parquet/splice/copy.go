@@ -103,7 +103,7 @@ func (rg RowGroup) PrepareCopy(path, version string, o *Options) (RowGroup, erro
 			}
 			bytes += out.Size
 			dictionaries += out.DictionarySize
-			if stats := rg.File.Footer.RowGroups[rg.Index].Columns[origin.Source].Meta.EncodingStats; len(stats) > 0 {
+			if stats := rg.metadata().Columns[origin.Source].Meta.EncodingStats; len(stats) > 0 {
 				out.EncodingStats = stats
 			}
 			out.Counts = column.Counts{Moved: countDataPages(out), BytesCopied: out.Size}
@@ -218,7 +218,7 @@ func (rg RowGroup) locateBloomFilters(o *Options) error {
 		if leaf < 0 || o.Fields[c.ID].Bloom == nil {
 			continue
 		}
-		m := rg.File.Footer.RowGroups[rg.Index].Columns[leaf].Meta
+		m := rg.metadata().Columns[leaf].Meta
 		if m.BloomOffset <= 0 || m.BloomLength <= 0 || m.BloomOffset > rg.File.footerOffset-int64(m.BloomLength) {
 			return &parquet.UnsupportedError{Rule: RuleNoBloom, Detail: c.Name()}
 		}

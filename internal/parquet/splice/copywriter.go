@@ -85,7 +85,6 @@ func (w *Writer) copyRange(r fileRange) (shift int64, err error) {
 		return w.off - r.to, nil
 	}
 
-	end := r.to
 	if w.off == 0 && r.from == int64(len(magic)) {
 		r.from = 0 // Copy the input's magic number too.
 	} else if err := w.write(); err != nil {
@@ -93,7 +92,7 @@ func (w *Writer) copyRange(r fileRange) (shift int64, err error) {
 	}
 	w.pendingCopy = r
 	w.off += r.to - r.from
-	return w.off - end, nil
+	return w.off - r.to, nil
 }
 
 // flushCopy flushes buffered output and then issues the pending copy, if any.

@@ -42,8 +42,7 @@ type File struct {
 	Footer       *parquet.FileMetaData
 	Schema       *schema.Schema
 	src          io.ReaderAt
-	data         []byte // the entire file, if opened with OpenBytes
-	tail         []byte // otherwise the footer, and the page indexes if they are small
+	tail         []byte // the footer, and the page indexes if they are small; with OpenBytes, the entire file
 	size         int64
 	footerOffset int64
 
@@ -56,7 +55,7 @@ type File struct {
 // OpenBytes is like OpenFile for a file in memory. The File aliases raw, which must not be
 // modified.
 func OpenBytes(raw []byte, resolver *schema.Resolver, constants map[int]any) (*File, error) {
-	return open(&File{data: raw, size: int64(len(raw)), constants: constants}, resolver)
+	return open(&File{src: bytes.NewReader(raw), tail: raw, size: int64(len(raw)), constants: constants}, resolver)
 }
 
 // OpenFile reads the footer and resolves the table's fields in the file. constants holds the file's
@@ -94,11 +93,7 @@ func open(f *File, resolver *schema.Resolver) (*File, error) {
 		return nil, err
 	}
 
-	src := f.src
-	if f.data != nil {
-		src = bytes.NewReader(f.data)
-	}
-	mislabeled, err := f.Footer.MislabelsCompression(src)
+	mislabeled, err := f.Footer.MislabelsCompression(f.src)
 	if err == nil && mislabeled {
 		err = &parquet.UnsupportedError{Rule: parquet.RuleMislabeledCompression}
 	}
@@ -162,9 +157,6 @@ func (f *File) readFooter() ([]byte, error) {
 
 // readRange returns n bytes at off, from memory if possible. The caller must check the bounds.
 func (f *File) readRange(off, n int64) ([]byte, error) {
-	if f.data != nil {
-		return f.data[off : off+n : off+n], nil
-	}
 	if at := off - (f.size - int64(len(f.tail))); at >= 0 && at+n <= int64(len(f.tail)) {
 		return f.tail[at : at+n : at+n], nil
 	}

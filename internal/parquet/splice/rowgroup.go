@@ -2,9 +2,6 @@ package splice
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"iter"
 	"slices"
 	"sync"
@@ -253,11 +250,15 @@ func (rg RowGroup) pageSummaries(c schema.Column, leaf int, chunk *parquet.Chunk
 		return nil
 	}
 
-	raw := make([]byte, n)
-	if _, err := rg.ReadAt(raw, off); err != nil {
+	// The file may be closed, so the index counts only if it is in memory.
+	raw := rg.loadedFrom(off)
+	if tailStart := rg.File.size - int64(len(rg.File.tail)); off >= tailStart {
+		raw = rg.File.tail[off-tailStart:]
+	}
+	if int64(len(raw)) < n {
 		return nil
 	}
-	index, err := parquet.ReadColumnIndex(raw)
+	index, err := parquet.ReadColumnIndex(slices.Clone(raw[:n]))
 	if err != nil || len(index.NullPages) != len(chunk.Pages) || index.NullCounts == nil {
 		return nil
 	}
@@ -272,24 +273,3 @@ func (rg RowGroup) pageSummaries(c schema.Column, leaf int, chunk *parquet.Chunk
 	}
 	return out
 }
-
-// ReadAt implements io.ReaderAt over the parts of the file that are in memory.
-func (rg RowGroup) ReadAt(p []byte, off int64) (int, error) {
-	raw := rg.loadedFrom(off)
-	if tail := off - (rg.File.size - int64(len(rg.File.tail))); rg.File.data != nil {
-		raw = rg.File.data[min(off, rg.File.size):]
-	} else if tail >= 0 {
-		raw = rg.File.tail[min(tail, int64(len(rg.File.tail))):]
-	}
-	if len(raw) == 0 {
-		return 0, fmt.Errorf("read at %d: %w", off, errNotLoaded)
-	}
-
-	n := copy(p, raw)
-	if n < len(p) {
-		return n, io.EOF
-	}
-	return n, nil
-}
-
-var errNotLoaded = errors.New("byte range is not loaded")

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
@@ -91,10 +90,7 @@ func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBy
 // read appends the unmerged rows of a block to the buffer.
 func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error {
 	raw := f.buffer[:b.size] // The buffer has held every block.
-	if _, err := f.file.Seek(b.offset, io.SeekStart); err != nil {
-		return spillError(err)
-	}
-	if _, err := io.ReadFull(f.file, raw); err != nil {
+	if _, err := f.file.ReadAt(raw, b.offset); err != nil {
 		return spillError(err)
 	}
 	if crc32.ChecksumIEEE(raw) != b.checksum {

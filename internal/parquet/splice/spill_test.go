@@ -29,18 +29,11 @@ func (f *faultyFile) Write(p []byte) (int, error) {
 	return f.File.Write(p)
 }
 
-func (f *faultyFile) Seek(offset int64, whence int) (int64, error) {
+func (f *faultyFile) ReadAt(p []byte, offset int64) (int, error) {
 	if f.fails() {
 		return 0, assert.AnError
 	}
-	return f.File.Seek(offset, whence)
-}
-
-func (f *faultyFile) Read(p []byte) (int, error) {
-	if f.fails() {
-		return 0, assert.AnError
-	}
-	n, err := f.File.Read(p)
+	n, err := f.File.ReadAt(p, offset)
 	if f.flip {
 		p[0] ^= 1
 	}

@@ -38,7 +38,7 @@ func (f *File) Values(i int, o column.Options, visit func(value []byte)) (decode
 		}
 
 		size := m.TotalCompressed
-		onlyDictionary := f.isDictionaryEncoded(rg.Index, origin.Source)
+		onlyDictionary := isDictionaryEncoded(m)
 		if onlyDictionary {
 			size = m.DataPageOffset - m.Start()
 		} else {
@@ -94,8 +94,7 @@ func (f *File) forEachPage(offset, size int64, o column.Options, visit func(parq
 // Without encoding_stats it relies on the list of encodings, where PLAIN indicates a dictionary
 // fallback. V2 writers also list PLAIN for the dictionary page itself, so the result is false for
 // them.
-func (f *File) isDictionaryEncoded(rowGroup, leaf int) bool {
-	m := f.Footer.RowGroups[rowGroup].Columns[leaf].Meta
+func isDictionaryEncoded(m *parquet.ColumnMetaData) bool {
 	offset := m.DictionaryOffset
 	hasDictionaryPage := offset != nil && m.Start() == *offset && m.DataPageOffset-*offset <= m.TotalCompressed
 	if !hasDictionaryPage || !slices.ContainsFunc(m.Encodings, parquet.Encoding.IsDictionary) {

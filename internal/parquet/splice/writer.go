@@ -147,11 +147,7 @@ func newFooterChunk(c schema.Column, b *column.Output, start int64) parquet.Colu
 	for i := range b.Locations {
 		b.Locations[i].Offset += start
 	}
-	return parquet.ColumnChunk{Meta: chunkMeta(c, b, start)}
-}
 
-// chunkMeta returns the metadata of a chunk written at start.
-func chunkMeta(c schema.Column, b *column.Output, start int64) *parquet.ColumnMetaData {
 	m := &parquet.ColumnMetaData{
 		Type: c.Descriptor.Type, Encodings: b.Encodings, Path: c.Path, Codec: b.Codec, NumValues: b.Values,
 		TotalUncompressed: b.Uncompressed, TotalCompressed: b.Size, DataPageOffset: start + b.DictionarySize,
@@ -160,7 +156,7 @@ func chunkMeta(c schema.Column, b *column.Output, start int64) *parquet.ColumnMe
 	if b.DictionarySize > 0 {
 		m.DictionaryOffset = &start
 	}
-	return m
+	return parquet.ColumnChunk{Meta: m}
 }
 
 // write appends parts to the file. Even without arguments, it first issues any pending copy and
