@@ -201,7 +201,7 @@ func (b *batch) classifyDeletes(s *Snapshot, deletes []indexedEntry, outside out
 
 // partitionOf returns the partition of a loaded entry.
 func (b *batch) partitionOf(e *Entry) *indexedPartition {
-	return b.index.partitions[b.index.byScope[partitionID{e.Spec(), e.PartitionKey}]]
+	return b.index.partitions[b.index.byScope[e.partitionID()]]
 }
 
 // lastWrite returns when the partition of e was last written to. The surveyed snapshot ignores later

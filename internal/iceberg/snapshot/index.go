@@ -244,7 +244,7 @@ func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*
 }
 
 func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
-	id := partitionID{e.Spec(), e.PartitionKey}
+	id := e.partitionID()
 	if position, known := x.byScope[id]; known {
 		// The Go types of the values depend on the manifest, and are part of a task's digest. They must
 		// not depend on which manifest happened to be read first.
@@ -299,7 +299,7 @@ func (x *index) evict(current []iceberg.ManifestFile) error {
 			used = used + b.headers.size + b.bodies.size
 		}
 	}
-	if x.spill.size <= 2*used {
+	if x.spill.size.Load() <= 2*used {
 		return nil
 	}
 

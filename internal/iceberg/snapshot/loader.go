@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -98,7 +99,7 @@ func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.
 	}
 	cache.keepOnly(manifests)
 
-	s, err := New(tbl.Metadata(), parsed...)
+	s, err := New(tbl.Metadata(), slices.Concat(parsed...))
 	if err != nil {
 		return nil, err
 	}

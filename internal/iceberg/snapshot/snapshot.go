@@ -54,23 +54,16 @@ type Snapshot struct {
 
 // New returns a snapshot of the given data and delete entries. It reads nothing, so it sets only Data, ByPath
 // and Deletes. [Loader.Load] returns a complete snapshot.
-func New(meta table.Metadata, parsed ...[]*Entry) (*Snapshot, error) {
-	files := 0
-	for _, entries := range parsed {
-		files += len(entries)
-	}
-
-	s := &Snapshot{loader: NewLoader(), ByPath: make(map[string]*Entry, files), duplicates: make(map[string]bool), Deletes: &DeleteIndex{byScope: make(map[string][]*Entry)}}
+func New(meta table.Metadata, entries []*Entry) (*Snapshot, error) {
+	s := &Snapshot{loader: NewLoader(), ByPath: make(map[string]*Entry, len(entries)), duplicates: make(map[string]bool), Deletes: &DeleteIndex{byScope: make(map[string][]*Entry)}}
 	s.crossPartitionRefs = make(map[string]string)
 	s.crossPartitionDeletes = make(map[string]bool)
 	var deletes []*Entry
-	for _, entries := range parsed {
-		for _, e := range entries {
-			if e.File.ContentType() != iceberg.EntryContentData {
-				deletes = append(deletes, e)
-				continue
-			}
+	for _, e := range entries {
+		if e.File.ContentType() == iceberg.EntryContentData {
 			s.addData(e)
+		} else {
+			deletes = append(deletes, e)
 		}
 	}
 
@@ -298,7 +291,7 @@ func (s *Snapshot) visitIndexedData(visit func(path manifest.PathHash, partition
 			return err
 		}
 		if part := x.partitions[h.partition]; h.kind == kindData {
-			visit(h.paths[0], partitionID{part.spec, part.key}, h.sequence)
+			visit(h.paths[0], part.partitionID, h.sequence)
 		}
 	}
 	return nil

@@ -3,10 +3,10 @@ package snapshot
 import (
 	"encoding/binary"
 	"fmt"
-	"io"
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/avro"
 
@@ -16,9 +16,8 @@ import (
 
 // spillFile is an append-only temporary file. It is safe for concurrent use.
 type spillFile struct {
-	mu   sync.Mutex
 	file rowsort.File
-	size int64
+	size atomic.Int64
 }
 
 // extent is a range of bytes in a spillFile.
@@ -37,15 +36,9 @@ func spillError(err error) error {
 }
 
 func (s *spillFile) write(data []byte) (extent, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	at := extent{s.size, int64(len(data))}
-	s.size += at.size
-
-	_, err := s.file.Seek(at.offset, io.SeekStart)
-	if err == nil {
-		_, err = s.file.Write(data)
-	}
+	size := int64(len(data))
+	at := extent{s.size.Add(size) - size, size}
+	_, err := s.file.WriteAt(data, at.offset)
 	return at, spillError(err)
 }
 
@@ -53,12 +46,7 @@ func (s *spillFile) write(data []byte) (extent, error) {
 func (s *spillFile) read(at extent, buffer []byte) ([]byte, error) {
 	buffer = slices.Grow(buffer[:0], int(at.size))[:at.size]
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	_, err := s.file.Seek(at.offset, io.SeekStart)
-	if err == nil {
-		_, err = io.ReadFull(s.file, buffer)
-	}
+	_, err := s.file.ReadAt(buffer, at.offset)
 	return buffer, spillError(err)
 }
 

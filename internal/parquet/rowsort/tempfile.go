@@ -7,9 +7,9 @@ import (
 	"os"
 )
 
-// File is a spill file. A sorter writes it sequentially, rewinds it, and then reads it.
+// File is a spill file. A sorter writes it sequentially, and then reads its blocks in any order.
 type File interface {
-	io.ReadWriteSeeker
+	io.Writer
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
