@@ -58,15 +58,7 @@ func CheckStoresKeys(file *splice.File) error {
 
 // isKey reports whether the result of rowsort.FieldPath leads to a field whose values can be compared.
 func isKey(path []iceberg.NestedField) bool {
-	if path == nil {
-		return false
-	}
-	switch path[len(path)-1].Type.(type) {
-	case iceberg.NestedType, iceberg.VariantType, iceberg.GeometryType, iceberg.GeographyType, iceberg.UnknownType:
-		return false
-	default:
-		return true
-	}
+	return path != nil && rowsort.IsSortable(path[len(path)-1].Type)
 }
 
 // restoreField returns fields with the missing parts of a path from an older schema. Those parts are

@@ -40,7 +40,7 @@ type tailStorage interface {
 // Columns returns the top-level columns named in list, in the syntax of rowsort.ParseNames. An empty
 // list selects all primitive columns except variant and geospatial columns.
 func Columns(sc *iceberg.Schema, list string) ([]iceberg.NestedField, error) {
-	out := slices.DeleteFunc(sc.Fields(), func(f iceberg.NestedField) bool { return !isCountable(f.Type) })
+	out := slices.DeleteFunc(sc.Fields(), func(f iceberg.NestedField) bool { return !rowsort.IsSortable(f.Type) })
 	if list == "" {
 		return out, nil
 	}
@@ -62,14 +62,6 @@ func Columns(sc *iceberg.Schema, list string) ([]iceberg.NestedField, error) {
 		chosen[f.ID] = true
 	}
 	return slices.DeleteFunc(out, func(f iceberg.NestedField) bool { return !chosen[f.ID] }), nil
-}
-
-func isCountable(t iceberg.Type) bool {
-	switch t.(type) {
-	case iceberg.NestedType, iceberg.VariantType, iceberg.GeometryType, iceberg.GeographyType, iceberg.UnknownType:
-		return false
-	}
-	return true
 }
 
 // Column is a column with the sketch of its values.

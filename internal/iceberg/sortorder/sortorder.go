@@ -154,25 +154,23 @@ func coldFrontSorting(tbl *table.Table, o Request) (Sorting, string) {
 // coldFrontOrder parses coldfront.sort-key: column names, comma-separated and never quoted. Readers
 // rely on the first column, so it must exist. A later column that was dropped ends the key.
 func coldFrontOrder(tbl *table.Table, property string) (rowsort.Order, error) {
-	var fields []table.SortField
+	var order rowsort.Order
 	for name := range strings.SplitSeq(property, ",") {
 		id, found := findColumn(tbl, strings.TrimSpace(name))
 		if !found {
-			if len(fields) == 0 {
+			if len(order.Keys) == 0 {
 				return rowsort.Order{}, fmt.Errorf("%w: there is no column %q", rowsort.ErrUnsupported, strings.TrimSpace(name))
 			}
 			break
 		}
-		fields = append(fields, table.SortField{
-			SourceIDs: []int{id}, Transform: iceberg.IdentityTransform{}, Direction: table.SortASC, NullOrder: table.NullsLast,
-		})
+		key, err := rowsort.NewKey(tbl.Schema(), id, iceberg.IdentityTransform{})
+		if err != nil {
+			return rowsort.Order{}, err
+		}
+		key.NullsFirst = false
+		order.Keys = append(order.Keys, key)
 	}
-
-	order, err := table.NewSortOrder(1, fields)
-	if err != nil {
-		return rowsort.Order{}, fmt.Errorf("%w: %w", rowsort.ErrUnsupported, err)
-	}
-	return rowsort.FromTable(order, tbl.Schema())
+	return order, nil
 }
 
 // findColumn finds a column by its current name, or else in the newest schema that has the name.

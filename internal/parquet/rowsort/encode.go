@@ -3,7 +3,6 @@ package rowsort
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"math/big"
 
@@ -90,22 +89,22 @@ func appendEscaped[T string | []byte](buf []byte, value T) []byte {
 }
 
 // appendLiteral encodes the result of a transform.
-func appendLiteral(buf []byte, lit iceberg.Literal) ([]byte, error) {
+func appendLiteral(buf []byte, lit iceberg.Literal) []byte {
 	switch v := lit.(type) {
 	case iceberg.Int32Literal:
-		return appendInt(buf, int64(v)), nil
+		return appendInt(buf, int64(v))
 	case iceberg.Int64Literal:
-		return appendInt(buf, int64(v)), nil
+		return appendInt(buf, int64(v))
 	case iceberg.DateLiteral:
-		return appendInt(buf, int64(v)), nil
+		return appendInt(buf, int64(v))
 	case iceberg.DecimalLiteral:
-		return appendInt128(buf, v.Val.HighBits(), v.Val.LowBits()), nil
+		return appendInt128(buf, v.Val.HighBits(), v.Val.LowBits())
 	case iceberg.StringLiteral:
-		return appendEscaped(buf, string(v)), nil
+		return appendEscaped(buf, string(v))
 	case iceberg.BinaryLiteral:
-		return appendEscaped(buf, []byte(v)), nil
+		return appendEscaped(buf, []byte(v))
 	}
-	return nil, fmt.Errorf("transformed value %s of type %T cannot be compared", lit, lit)
+	return buf // Unreachable: the cases cover the results of all known transforms.
 }
 
 // appendTransformed encodes the result of the key's transform. If that is null, it removes the preceding
@@ -115,11 +114,7 @@ func (k Key) appendTransformed(buf []byte, value iceberg.Literal) []byte {
 	if !out.Valid {
 		return buf[:len(buf)-1]
 	}
-	encoded, err := appendLiteral(buf, out.Val)
-	if err != nil { // Unreachable: appendLiteral covers the results of all known transforms.
-		return buf
-	}
-	return encoded
+	return appendLiteral(buf, out.Val)
 }
 
 // appendPlain encodes a value returned by scalar.Normalize.

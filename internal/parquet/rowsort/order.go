@@ -40,7 +40,7 @@ func FromTable(order table.SortOrder, schema *iceberg.Schema) (Order, error) {
 		if len(field.SourceIDs) != 1 {
 			return Order{}, fmt.Errorf("%w: transform %s takes %d columns", ErrUnsupported, field.Transform, len(field.SourceIDs))
 		}
-		key, err := newKey(schema, field.SourceID(), field.Transform)
+		key, err := NewKey(schema, field.SourceID(), field.Transform)
 		if err != nil {
 			return Order{}, err
 		}
@@ -53,14 +53,7 @@ func FromTable(order table.SortOrder, schema *iceberg.Schema) (Order, error) {
 
 // NewKey returns an ascending, nulls-first key. The error wraps ErrUnsupported if the column does
 // not exist, or if its type or the transform is not sortable.
-func NewKey(schema *iceberg.Schema, fieldID int, transform iceberg.Transform) (Key, error) {
-	key, err := newKey(schema, fieldID, transform)
-	key.NullsFirst = true
-	return key, err
-}
-
-// newKey looks up a column and checks that it is sortable with the transform.
-func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, error) {
+func NewKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, error) {
 	field, found := schema.FindFieldByID(id)
 	if !found {
 		return Key{}, fmt.Errorf("%w: the schema has no column with ID %d", ErrUnsupported, id)
@@ -69,7 +62,7 @@ func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, e
 	if FieldPath(schema.Fields(), id) == nil {
 		return Key{}, fmt.Errorf("%w: column %s is inside a list or a map", ErrUnsupported, name)
 	}
-	if !isSortable(field.Type) {
+	if !IsSortable(field.Type) {
 		return Key{}, fmt.Errorf("%w: column %s has type %s, which is not sortable", ErrUnsupported, name, field.Type)
 	}
 
@@ -81,11 +74,12 @@ func newKey(schema *iceberg.Schema, id int, transform iceberg.Transform) (Key, e
 		return Key{}, fmt.Errorf("%w: transform %s cannot be applied to column %s of type %s", ErrUnsupported, transform, name, field.Type)
 	}
 
-	return Key{FieldID: id, Name: name, Transform: transform, source: field.Type}, nil
+	return Key{FieldID: id, Name: name, Transform: transform, NullsFirst: true, source: field.Type}, nil
 }
 
-// isSortable reports whether this package defines an order for values of type t.
-func isSortable(t iceberg.Type) bool {
+// IsSortable reports whether this package defines an order for values of type t. It does for all primitive
+// types except the variant, geospatial and unknown types.
+func IsSortable(t iceberg.Type) bool {
 	switch t.(type) {
 	case iceberg.BooleanType, iceberg.Int32Type, iceberg.Int64Type, iceberg.Float32Type, iceberg.Float64Type,
 		iceberg.DecimalType, iceberg.DateType, iceberg.TimeType, iceberg.TimestampType, iceberg.TimestampTzType,

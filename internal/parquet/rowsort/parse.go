@@ -72,7 +72,7 @@ func Parse(input string, schema *iceberg.Schema) (Order, error) {
 		if err != nil {
 			return Order{}, fmt.Errorf("%w: %w", ErrUnsupported, err)
 		}
-		key, err := newKey(schema, field.ID, transform)
+		key, err := NewKey(schema, field.ID, transform)
 		if err != nil {
 			return Order{}, err
 		}

@@ -52,10 +52,7 @@ func (k Key) bounds(df iceberg.DataFile, truncateLen int) (first, last []byte, s
 		return nil, nil, false
 	}
 
-	null := []byte{nullLast}
-	if k.NullsFirst {
-		null[0] = nullFirst
-	}
+	null := []byte{k.nullMarker()}
 	nulls, counted := df.NullValueCounts()[k.FieldID]
 	if counted && nulls == df.Count() {
 		return null, null, true
@@ -85,12 +82,7 @@ func (k Key) bounds(df iceberg.DataFile, truncateLen int) (first, last []byte, s
 	}
 	same = same || bytes.Equal(first, last)
 	if k.Descending {
-		first, last = last, first
-		for _, key := range [][]byte{first, last} {
-			for i := 1; i < len(key); i++ {
-				key[i] = ^key[i]
-			}
-		}
+		first, last = finishValue(last, 0, k.nullMarker(), true), finishValue(first, 0, k.nullMarker(), true)
 	}
 
 	if counted && nulls == 0 {
@@ -121,13 +113,13 @@ func (k Key) isFloat() bool {
 // It cannot use scalar.DecodeBound, because a transform takes a literal of iceberg-go.
 func (k Key) decodeBound(raw []byte) any {
 	types := []iceberg.Type{k.source}
-	switch k.source.(type) {
+	switch source := k.source.(type) {
 	case iceberg.Int64Type:
 		types = append(types, iceberg.Int32Type{})
 	case iceberg.Float64Type:
 		types = append(types, iceberg.Float32Type{})
-	case iceberg.FixedType, iceberg.UUIDType:
-		if typ, fixed := k.source.(iceberg.FixedType); fixed && len(raw) != typ.Len() {
+	case iceberg.FixedType:
+		if len(raw) != source.Len() {
 			return nil // Some writers truncate bounds without incrementing the upper bound.
 		}
 	}
