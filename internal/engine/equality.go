@@ -168,13 +168,21 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 		scope = ""
 	}
 	set, err := m.keySetFor(scope, slices.Compact(slices.Sorted(slices.Values(d.File.EqualityFieldIDs()))))
+	if err == nil {
+		err = set.reader.Open(d.File, func(file *splice.File) error {
+			if err := datafile.CheckStoresKeys(file); err != nil {
+				return err
+			}
+			return file.Decode(ctx, set.columns, set.reader.Options, func(rows int, keys []*column.Vector) error {
+				m.addKeys(set, d.Sequence, rows, keys)
+				return nil
+			})
+		})
+	}
 	if err != nil {
 		return fmt.Errorf("read equality deletes %w", parquet.InFile(d.Path(), err))
 	}
-	return decodeKeys(ctx, set.reader, set.columns, d, func(rows int, keys []*column.Vector) error {
-		m.addKeys(set, d.Sequence, rows, keys)
-		return nil
-	})
+	return nil
 }
 
 func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {
@@ -291,18 +299,4 @@ func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, dele
 // hasEqualityDeletes reports whether equality deletes apply to a group.
 func hasEqualityDeletes(g planner.Group) bool {
 	return slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return len(f.Applied.Equality) > 0 })
-}
-
-// decodeKeys calls visit for consecutive batches of the keys in an equality delete file.
-func decodeKeys(ctx context.Context, reader *datafile.Reader, columns *schema.Schema, d *snapshot.Entry, visit func(rows int, keys []*column.Vector) error) error {
-	err := reader.Open(d.File, func(file *splice.File) error {
-		if err := datafile.CheckStoresKeys(file); err != nil {
-			return err
-		}
-		return file.Decode(ctx, columns, reader.Options, visit)
-	})
-	if err != nil {
-		return fmt.Errorf("read equality deletes %w", parquet.InFile(d.Path(), err))
-	}
-	return nil
 }

@@ -109,10 +109,7 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 		close(next.consumed)
 	}
 
-	if firstErr == nil {
-		firstErr = context.Cause(ctx)
-	}
-	return firstErr
+	return cmp.Or(firstErr, context.Cause(ctx))
 }
 
 // fetchAll fetches several files at once and queues them in order.
@@ -228,7 +225,7 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 	r.splicedBytes += rg.Bytes()
 
 	if rg.input.source != nil {
-		if err := checkFits(rg.RowGroup, r.limits); err != nil {
+		if err := checkFits(r.limits, rg.RowGroup); err != nil {
 			return err
 		}
 		if rg.cost = rg.LoadBytes(); r.memory.Acquire(ctx, rg.cost) != nil {
@@ -247,9 +244,11 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 }
 
 // checkFits returns an UnsupportedError if a row group is too large to load.
-func checkFits(rg splice.RowGroup, limits groupMemory) error {
-	if rg.LoadBytes() > limits.input {
-		return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("%d bytes", rg.LoadBytes())}
+func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
+	for _, rg := range rowGroups {
+		if rg.LoadBytes() > limits.input {
+			return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("%d bytes", rg.LoadBytes())}
+		}
 	}
 	return nil
 }

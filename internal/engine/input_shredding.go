@@ -100,10 +100,8 @@ func (r *inputReader) inferShredding(ctx context.Context, id int, files []snapsh
 		}
 
 		err := reader.Open(f.Data, func(file *splice.File) error {
-			for _, rg := range file.RowGroups() {
-				if err := checkFits(rg, r.limits); err != nil {
-					return err
-				}
+			if err := checkFits(r.limits, file.RowGroups()...); err != nil {
+				return err
 			}
 			return file.Decode(ctx, output, reader.Options, add)
 		})

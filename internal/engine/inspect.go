@@ -106,7 +106,7 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 	if err != nil {
 		return nil, err
 	}
-	in := inspector{tbl: src.Table, storage: storage, rows: datafile.NewReader(src.Table, storage, src.Table.Schema()), memory: memory}
+	in := inspector{rows: datafile.NewReader(src.Table, storage, src.Table.Schema()), memory: memory}
 	concurrency := parallel.Requests
 	if memory != nil {
 		concurrency = 1
@@ -114,7 +114,7 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 	}
 
 	// Check that the equality delete files store their keys.
-	readers := keyReaders{tbl: in.tbl, storage: in.storage}
+	readers := keyReaders{tbl: src.Table, storage: storage}
 	err = parallel.ForEach(ctx, parallel.Requests, snapshot.EqualityDeletes(files), func(_ context.Context, _ int, d *snapshot.Entry) error {
 		reader, err := readers.get(d.File.EqualityFieldIDs())
 		if err == nil {
@@ -178,10 +178,8 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 
 // inspector finds out whether files can be rewritten.
 type inspector struct {
-	tbl     *table.Table
-	storage iceio.IO
-	rows    *datafile.Reader
-	memory  *groupMemory
+	rows   *datafile.Reader
+	memory *groupMemory
 
 	deleteProblems sync.Map // path → error
 }
@@ -223,10 +221,8 @@ func (in *inspector) inspect(ctx context.Context, f snapshot.File) error {
 		if in.memory == nil {
 			return nil
 		}
-		for _, rg := range file.RowGroups() {
-			if err := checkFits(rg, *in.memory); err != nil {
-				return err
-			}
+		if err := checkFits(*in.memory, file.RowGroups()...); err != nil {
+			return err
 		}
 		return file.Decode(ctx, file.Schema, in.rows.Options, func(int, []*column.Vector) error { return nil })
 	})

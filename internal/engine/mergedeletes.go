@@ -21,7 +21,6 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
-	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store/tableio"
 )
@@ -45,8 +44,7 @@ type DeleteRewrite struct {
 	// Remaining is the number of merges deferred to a later call.
 	Remaining int
 
-	sequence map[string]int64 // added file → data sequence number
-	created  []string
+	created []string
 
 	version    int // format version of the table
 	snapshot   *snapshot.Snapshot
@@ -56,7 +54,7 @@ type DeleteRewrite struct {
 func newDeleteRewrite(tbl *table.Table, planned *planner.Plan) DeleteRewrite {
 	return DeleteRewrite{
 		SnapshotID: planned.SnapshotID, Unused: planned.Unused,
-		sequence: make(map[string]int64), version: tbl.Metadata().Version(), snapshot: planned.Snapshot,
+		version: tbl.Metadata().Version(), snapshot: planned.Snapshot,
 	}
 }
 
@@ -69,9 +67,11 @@ func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
 func (d DeleteRewrite) Changes() manifest.FileChanges {
 	changes := manifest.FileChanges{SnapshotID: d.SnapshotID}
 	changes.Remove = append(append(changes.Remove, d.Unused...), d.Merged...)
-	for _, df := range d.Added {
-		sequence := d.sequence[df.FilePath()]
-		changes.Add = append(changes.Add, manifest.AddedFile{File: df, Sequence: &sequence})
+	for _, p := range d.partitions {
+		sequence := newestSequence(p.source.Deletes)
+		for _, df := range p.added {
+			changes.Add = append(changes.Add, manifest.AddedFile{File: df, Sequence: &sequence})
+		}
 	}
 	return changes
 }
@@ -187,15 +187,16 @@ func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionD
 func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.DataFile) {
 	d.partitions = append(d.partitions, mergedPartition{s, added})
 
-	var sequence int64
-	for _, e := range s.Deletes {
-		sequence = max(sequence, e.Sequence)
-		d.Merged = append(d.Merged, e.File)
+	d.Merged = append(d.Merged, snapshot.Files(s.Deletes)...)
+	d.Added = append(d.Added, added...)
+}
+
+// newestSequence returns the highest data sequence number of entries.
+func newestSequence(entries []*snapshot.Entry) (newest int64) {
+	for _, e := range entries {
+		newest = max(newest, e.Sequence)
 	}
-	for _, df := range added {
-		d.sequence[df.FilePath()] = sequence
-		d.Added = append(d.Added, df)
-	}
+	return newest
 }
 
 // files returns the data files of s with those position deletes of s that apply to them. It omits files that
@@ -296,11 +297,6 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 	})
 }
 
-func (m *deleteMerger) writerOptions() (splice.Options, error) {
-	compression, _ := property.DeleteCompression(m.tbl.Properties()) // property.Warnings reports unsupported values.
-	return datafile.BaseOptions(compression)
-}
-
 // newPath returns a unique path in the table's data directory.
 func (m *deleteMerger) newPath(name string) string {
 	return property.DataLocation(m.tbl.Metadata(), uuid.NewString()+name)
@@ -319,7 +315,8 @@ func (m *deleteMerger) writeVector(ctx context.Context, s *planner.PartitionDele
 // specification requires.
 func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions, paths []string) (iceberg.DataFile, error) {
 	location := m.newPath("-deletes" + planner.MergedSuffix)
-	opts, err := m.writerOptions()
+	compression, _ := property.DeleteCompression(m.tbl.Properties()) // property.Warnings reports unsupported values.
+	opts, err := datafile.BaseOptions(compression)
 	if err != nil {
 		return nil, err
 	}

@@ -63,10 +63,9 @@ type mergeInput struct {
 // because a merge drops the records of files that are not live or that have a deletion vector.
 func mergeInputs(live *snapshot.Snapshot, s *planner.PartitionDeletes) map[mergeInput]bool {
 	inputs := make(map[mergeInput]bool)
-	var newest int64
+	newest := newestSequence(s.Deletes)
 	for _, e := range s.Deletes {
 		inputs[mergeInput{path: e.Path(), sequence: e.Sequence}] = true
-		newest = max(newest, e.Sequence)
 	}
 
 	for _, e := range s.Data {

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/apache/iceberg-go"
@@ -17,6 +18,7 @@ import (
 type metricsCheck struct {
 	mu           sync.Mutex
 	columns      []columnMetrics
+	inputs       int // that were compared
 	isSuspicious bool
 }
 
@@ -49,18 +51,13 @@ func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan
 		}
 	}
 
-	var mu sync.Mutex
-	seen := make(map[*metricsCheck]int)
 	err := snapshot.ForEachMetrics(ctx, tbl, inputs, func(e *snapshot.Entry, df iceberg.DataFile) {
 		byInput[e].addInput(df)
-		mu.Lock()
-		defer mu.Unlock()
-		seen[byInput[e]]++
 	})
 
 	suspicious := make([]bool, len(results))
 	for i, c := range checks {
-		suspicious[i] = c != nil && (c.isSuspicious || seen[c] == len(results[i].Group.Files) && c.hasOtherNulls())
+		suspicious[i] = c != nil && (c.isSuspicious || c.inputs == len(results[i].Group.Files) && c.hasOtherNulls())
 	}
 	return suspicious, err
 }
@@ -129,6 +126,7 @@ func (c *metricsCheck) addInput(df iceberg.DataFile) {
 	nulls := df.NullValueCounts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.inputs++
 	for i := range c.columns {
 		m := &c.columns[i]
 		n, isCounted := nulls[m.ID]
@@ -141,10 +139,5 @@ func (c *metricsCheck) addInput(df iceberg.DataFile) {
 }
 
 func (c *metricsCheck) hasOtherNulls() bool {
-	for _, m := range c.columns {
-		if m.hasNulls && m.nulls != 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.columns, func(m columnMetrics) bool { return m.hasNulls && m.nulls != 0 })
 }

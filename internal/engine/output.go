@@ -238,11 +238,7 @@ func (w *outputWriter) append(rows, size int64, write func() error) (err error) 
 
 // nextPath returns a unique path for the next file, in its partition's directory.
 func (w *outputWriter) nextPath() (string, error) {
-	id, err := uuid.NewRandom()
-	if err != nil {
-		return "", fmt.Errorf("generate output file name: %w", err)
-	}
-	name := fmt.Sprintf("00000-%d-%s%s", len(w.files), id, w.suffix)
+	name := fmt.Sprintf("00000-%d-%s%s", len(w.files), uuid.New(), w.suffix)
 
 	o := w.next
 	o.Path = name

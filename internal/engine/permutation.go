@@ -38,10 +38,9 @@ func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 // permutation records how sorting moved a group's rows. For each output row, its section holds the
 // input row number as a uint32.
 type permutation struct {
-	section  *io.SectionReader
-	written  int64 // in bytes; exceeds the section if the manifests understate the rows
-	buffer   *bufio.Writer
-	rowCount uint32
+	section *io.SectionReader
+	buffer  *bufio.Writer
+	rows    int64 // that were recorded; they exceed the section if the manifests understate them
 }
 
 // newPermutation reserves a section for up to the given number of rows. It returns nil if f is nil, the
@@ -65,22 +64,20 @@ func (p *permutation) record(numbers []int64) {
 	if p == nil {
 		return
 	}
-	for _, n := range numbers {
-		p.write(uint32(n))
-	}
-	p.rowCount += uint32(len(numbers))
-}
-
-func (p *permutation) write(number uint32) {
-	if p.written += rowNumberBytes; p.written > p.section.Size() {
+	p.rows += int64(len(numbers))
+	if p.overflows() {
 		return // The next section belongs to another group.
 	}
-	_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), number)) // finish detects errors.
+	for _, n := range numbers {
+		_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), uint32(n))) // finish detects errors.
+	}
 }
+
+func (p *permutation) overflows() bool { return p.rows*rowNumberBytes > p.section.Size() }
 
 // finish flushes p and returns it, or nil if any write failed.
 func (p *permutation) finish() *permutation {
-	if p == nil || p.written > p.section.Size() || p.buffer.Flush() != nil {
+	if p == nil || p.overflows() || p.buffer.Flush() != nil {
 		return nil
 	}
 	p.buffer = nil // A round may hold thousands of permutations.
@@ -89,17 +86,14 @@ func (p *permutation) finish() *permutation {
 
 // outputRows maps input row numbers to output row numbers, which it returns in ascending order.
 func (p *permutation) outputRows(numbers []int64) ([]int64, error) {
-	wanted := deletefile.NewBitmap(int64(p.rowCount))
+	wanted := deletefile.NewBitmap(p.rows)
 	for _, n := range numbers {
 		wanted.Add(n)
 	}
 
-	if _, err := p.section.Seek(0, io.SeekStart); err != nil {
-		return nil, fmt.Errorf("rewind sort permutation: %w", err)
-	}
-	in := bufio.NewReaderSize(p.section, 64<<10)
+	in := bufio.NewReaderSize(io.NewSectionReader(p.section.Outer()), 64<<10)
 	out := make([]int64, 0, len(numbers))
-	for row := range int64(p.rowCount) {
+	for row := range p.rows {
 		var n [rowNumberBytes]byte
 		if _, err := io.ReadFull(in, n[:]); err != nil {
 			return nil, fmt.Errorf("read sort permutation: %w", err)

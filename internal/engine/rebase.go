@@ -261,10 +261,8 @@ func splitBySequence(deletes []*snapshot.Entry, sequence int64) (above, below []
 
 // writeDeletes writes delete files for rows of the outputs, and checks them by reading them back.
 func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, rows deletefile.Positions) ([]iceberg.DataFile, error) {
-	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(int(outputs[0].SpecID()))}
-	for _, df := range outputs { // All outputs belong to one partition.
-		partition.Data = append(partition.Data, snapshot.NewEntry(rb.tbl, df, rb.sequence))
-	}
+	first := &snapshot.Entry{File: outputs[0]} // All outputs belong to one partition.
+	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*snapshot.Entry{first}}
 	merge := &deleteMerger{tbl: rb.tbl, storage: rb.storage}
 	added, err := merge.write(ctx, partition, rows)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 
 	iceio "github.com/apache/iceberg-go/io"
 
@@ -28,7 +27,7 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 	var unread []snapshot.File
 	for _, f := range files {
 		path := f.Data.FilePath()
-		previous := d[f.Data.FilePath()]
+		previous := d[path]
 		keys := deleteKeys(snapshot.Files(f.Applied.PositionBased()))
 		if previous.rows != nil && slices.Equal(keys, previous.keys) {
 			continue
@@ -51,9 +50,7 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 
 	for path, entry := range next {
 		if entry.rows != nil {
-			for _, pos := range entry.rows.Positions() {
-				read[path].Add(pos)
-			}
+			read[path] = read[path].With(entry.rows.Positions())
 		}
 		d[path] = fileDeletions{entry.keys, read[path]}
 	}
@@ -141,7 +138,7 @@ func (res *Result) outputPositions(current deletions) (deletefile.Positions, err
 	first := int64(0)
 	for _, df := range res.Outputs {
 		end := first + df.Count()
-		n := sort.Search(len(numbers), func(i int) bool { return numbers[i] >= end })
+		n, _ := slices.BinarySearch(numbers, end)
 		for _, row := range numbers[:n] {
 			out[df.FilePath()] = append(out[df.FilePath()], row-first)
 		}

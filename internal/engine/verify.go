@@ -29,21 +29,18 @@ type auditor struct {
 	opts    audit.Options
 }
 
+// newAuditor returns an auditor that rejects any buffer above the memory limit.
 func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor, error) {
-	storage, err := src.Open(ctx)
-	return newAuditor(src.Table, storage, max(r.opts.Memory, 2*r.groupShare())), err
-}
-
-// newAuditor returns an auditor whose buffers each have at most limit bytes, unless that is 0.
-func newAuditor(tbl *table.Table, storage iceio.IO, limit int64) auditor {
+	limit := max(r.opts.Memory, 2*r.groupShare())
 	reserve := func(bytes int64) (func(), error) {
-		if limit > 0 && bytes > limit {
+		if bytes > limit {
 			return nil, fmt.Errorf("checking it needs a buffer of %d bytes; raise --memory", bytes)
 		}
 		return func() {}, nil
 	}
-	o := audit.Options{NameMapping: tbl.Metadata().NameMapping(), ReserveChunk: reserve, ReservePages: reserve, ReserveRows: reserve}
-	return auditor{tbl: tbl, storage: storage, opts: o}
+	o := audit.Options{NameMapping: src.Table.Metadata().NameMapping(), ReserveChunk: reserve, ReservePages: reserve, ReserveRows: reserve}
+	storage, err := src.Open(ctx)
+	return auditor{tbl: src.Table, storage: storage, opts: o}, err
 }
 
 // open calls use with a data or equality delete file and its entry. The error names the file.
