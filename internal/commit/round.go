@@ -143,7 +143,11 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	ctx, r.cancelWork = context.WithCancelCause(backoff.WithObserver(ctx, r.noteBackoff))
 	defer r.end()
 
-	err := r.classify(ctx, t.prepareAndCommit(ctx, scope, prepare))
+	err := t.prepareAndCommit(ctx, scope, prepare)
+	if errors.Is(err, ErrNothingToCommit) {
+		return nil
+	}
+	err = r.classify(ctx, err)
 	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 	if errors.Is(err, ErrInvalidated) && t.conflicted {
 		err = outcome.Mark(outcome.ErrConflict, err)

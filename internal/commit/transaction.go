@@ -62,8 +62,6 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 	t.loadedAt = time.Now()
 	for t.applied == nil {
 		switch err := t.attempt(ctx); {
-		case errors.Is(err, ErrNothingToCommit):
-			return nil
 		case errors.Is(err, ErrYielded):
 			if ranOutOfTime := r.hold != nil; ranOutOfTime {
 				r.commitHold = min(2*r.commitHold, maxCommitHold)

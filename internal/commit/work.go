@@ -67,7 +67,7 @@ var (
 	// ErrRequeued accompanies ErrInvalidated if the work has adapted to the other writers, and itself bounds how often
 	// it is invalidated. That counts as progress.
 	ErrRequeued = errors.New("the work was requeued")
-	// ErrNothingToCommit means that prepared work would change nothing.
+	// ErrNothingToCommit means that the work would change nothing. At any stage, it ends the round without an error.
 	ErrNothingToCommit = errors.New("nothing to commit")
 )
 

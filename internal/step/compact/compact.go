@@ -96,7 +96,7 @@ func New(committer *commit.Committer, rewriter Rewriter, o Options) *Compaction 
 	c := &Compaction{committer: committer, rewriter: rewriter, opts: o}
 	c.Tally = &Tally{committer: committer, rep: &committer.Result, left: map[string]result.WorkLeft{}}
 	c.rewrites = &rewriteRounds{compaction: c, pacer: newPacer(o, committer.Config().MaxHold)}
-	c.conversions = &conversionRounds{compaction: c}
+	c.conversions = &conversionRounds{compaction: c, previewed: map[string]bool{}}
 	return c
 }
 

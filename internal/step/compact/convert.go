@@ -65,9 +65,6 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 		planned = w.planned(tbl)
 	}
 
-	if w.previewed == nil {
-		w.previewed = make(map[string]bool)
-	}
 	for _, d := range planned.Deletes { // Batches can share a delete.
 		w.previewed[d.Path()] = true
 	}
@@ -114,7 +111,7 @@ func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 	return len(deletes) > 0, err
 }
 
-// Prepare converts the selected files. It returns nil if they need no new deletes and free none.
+// Prepare converts the selected files. It returns commit.ErrNothingToCommit if they need no new deletes and free none.
 func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	c := w.compaction
 	r.Table = w.base
@@ -137,9 +134,7 @@ func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit
 		return nil, err
 	}
 	converted := &conversionCommit{rounds: w, round: r, conversion: conversion, head: w.plan}
-	if err = converted.Rebase(ctx, tbl); errors.Is(err, commit.ErrNothingToCommit) {
-		return nil, nil
-	}
+	err = converted.Rebase(ctx, tbl)
 	converted.written = r.Files.Created()
 	return converted, err
 }

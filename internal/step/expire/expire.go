@@ -350,11 +350,7 @@ type expirationCommit struct {
 }
 
 func (c *expirationCommit) prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	err := c.Rebase(ctx, r.Table)
-	if errors.Is(err, commit.ErrNothingToCommit) {
-		return nil, nil
-	}
-	return c, err
+	return c, c.Rebase(ctx, r.Table)
 }
 
 func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {

@@ -197,12 +197,9 @@ func (a *attachment) removeThenSet(ctx context.Context) error {
 		{a.hasReplacedFile, table.NewRemoveStatisticsUpdate(id), removeChange{snapshotID: id, path: a.replacedPath}},
 		{hasNone, table.NewSetStatisticsUpdate(a.file.StatisticsFile), setChange{a.file.StatisticsPath}},
 	} {
-		err := a.committer.RunOnce(ctx, commit.ClaimWork, func(_ context.Context, r *commit.Round) (commit.Prepared, error) {
-			if !u.isNeeded(r.Table) {
-				return nil, nil
-			}
+		err := a.committer.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 			r.UseEarlierFiles(map[string]int64{a.file.StatisticsPath: a.file.FileSizeInBytes}, a.committer.Started())
-			return u, nil
+			return u, u.Rebase(ctx, r.Table)
 		})
 		if err != nil {
 			return err
