@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math/bits"
 	"math/rand/v2"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -163,10 +164,7 @@ func ComputeFingerprint(ctx context.Context, tbl *table.Table) (Fingerprint, err
 func (f *Fingerprint) add(row []byte) {
 	h := xxh3.Hash128(row)
 	f.Rows++
-	before := f.Lo
-	f.Lo += h.Lo
-	f.Hi += h.Hi
-	if f.Lo < before {
-		f.Hi++
-	}
+	var carry uint64
+	f.Lo, carry = bits.Add64(f.Lo, h.Lo, 0)
+	f.Hi += h.Hi + carry
 }

@@ -50,28 +50,6 @@ type Pages struct {
 	NotCopied   map[string]int `json:"not_copied,omitempty"`
 }
 
-// AddPages adds more to the step's counts.
-func (s *Step) AddPages(more Pages) {
-	if s.Pages == nil {
-		s.Pages = &Pages{}
-	}
-
-	p := s.Pages
-	p.Moved += more.Moved
-	p.Recompressed += more.Recompressed
-	p.Encoded += more.Encoded
-	p.ChunksConverted += more.ChunksConverted
-	p.BytesMoved += more.BytesMoved
-	p.BytesEncoded += more.BytesEncoded
-	p.BytesCopied += more.BytesCopied
-	for reason, n := range more.NotCopied {
-		if p.NotCopied == nil {
-			p.NotCopied = make(map[string]int)
-		}
-		p.NotCopied[reason] += n
-	}
-}
-
 // Plan is the plan of a dry run, with groups in execution order.
 type Plan struct {
 	SnapshotID      int64       `json:"snapshot"`

@@ -86,6 +86,14 @@ func (s *Step) AddRound(r Round) {
 	}
 }
 
+// AddFailedFile lists a file that could not be deleted or restored, unless the list is full.
+func (s *Step) AddFailedFile(path string, err error) {
+	const maxFailuresShown = 100
+	if len(s.Failed) < maxFailuresShown {
+		s.Failed = append(s.Failed, planner.Skip{Subject: path, Reason: err.Error(), Files: 1})
+	}
+}
+
 // Committed returns the number of committed rounds and the total number of groups in them.
 func (s Step) Committed() (rounds, groups int) {
 	for _, r := range s.Rounds {

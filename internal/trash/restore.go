@@ -1,6 +1,7 @@
 package trash
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -141,9 +142,7 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File
 
 	found = map[string]File{}
 	for f, err := range t.Files(ctx) {
-		if err != nil && firstErr == nil {
-			firstErr = err
-		}
+		firstErr = cmp.Or(firstErr, err)
 		if p, ok := wanted[tablepath.Canonical(f.Path)]; ok && f.Run > found[p].Run {
 			found[p] = f
 		}

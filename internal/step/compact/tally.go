@@ -251,13 +251,27 @@ func updateSmallFiles(s *result.Step, plan *planner.Plan, results []engine.Resul
 	s.SmallFilesLeft = &left
 }
 
+// addPages adds the page counts of results to those of the step.
 func addPages(s *result.Step, results []engine.Result) {
+	if s.Pages == nil {
+		s.Pages = &result.Pages{}
+	}
+
+	p := s.Pages
 	for _, r := range results {
-		p := r.Pages
-		s.AddPages(result.Pages{
-			Moved: p.Moved, Recompressed: p.Recompressed, Encoded: p.Encoded, ChunksConverted: p.ChunksConverted,
-			BytesMoved: p.BytesMoved, BytesEncoded: p.BytesEncoded, BytesCopied: p.BytesCopied, NotCopied: r.NotCopied,
-		})
+		p.Moved += r.Pages.Moved
+		p.Recompressed += r.Pages.Recompressed
+		p.Encoded += r.Pages.Encoded
+		p.ChunksConverted += r.Pages.ChunksConverted
+		p.BytesMoved += r.Pages.BytesMoved
+		p.BytesEncoded += r.Pages.BytesEncoded
+		p.BytesCopied += r.Pages.BytesCopied
+		for reason, n := range r.NotCopied {
+			if p.NotCopied == nil {
+				p.NotCopied = make(map[string]int)
+			}
+			p.NotCopied[reason] += n
+		}
 	}
 }
 

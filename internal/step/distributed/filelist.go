@@ -38,8 +38,7 @@ func openFileLists(ctx context.Context, current *table.Table) (fileLists, error)
 
 // path names a list after a digest of the whole task. A modified task therefore has no list.
 func (l fileLists) path(t Task) string {
-	encoded, _ := json.Marshal(t) // Every field can be encoded.
-	return property.MetadataLocation(l.meta, fmt.Sprintf("compactor-task-%x.avro", sha256.Sum256(encoded)))
+	return property.MetadataLocation(l.meta, "compactor-task-"+digestOf(t)+".avro")
 }
 
 // groupDigest returns a digest of everything that a worker is told about a group. The worker compares

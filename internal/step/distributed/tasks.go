@@ -3,7 +3,6 @@ package distributed
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -71,9 +70,13 @@ type TaskResult struct {
 // and duplicate others.
 func (r TaskResult) computeChecksum() string {
 	r.Checksum = ""
-	encoded, _ := json.Marshal(r) // Every field can be encoded.
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:])
+	return digestOf(r)
+}
+
+// digestOf returns the SHA-256 of a value's JSON encoding, in hexadecimal.
+func digestOf(value any) string {
+	encoded, _ := json.Marshal(value) // Every field can be encoded.
+	return fmt.Sprintf("%x", sha256.Sum256(encoded))
 }
 
 // skippedFiles returns the value of TaskResult.SkippedFiles for a group of which only a part was rewritten.
@@ -165,11 +168,8 @@ func readOwnMetadata(ctx context.Context, current *table.Table, location string)
 
 // layoutDigest returns a digest of the table state, other than the snapshot, that a plan depends on.
 func layoutDigest(tbl *table.Table) string {
-	encoded, _ := json.Marshal([]any{ // Every value can be encoded.
-		tbl.Metadata().TableUUID(), tbl.Schema().ID, tbl.Metadata().DefaultPartitionSpec(), tbl.Metadata().DefaultSortOrder(), tbl.Properties(),
-	})
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:])
+	meta := tbl.Metadata()
+	return digestOf([]any{meta.TableUUID(), tbl.Schema().ID, meta.DefaultPartitionSpec(), meta.DefaultSortOrder(), tbl.Properties()})
 }
 
 // checkSamePlan returns ErrSkipped unless t and origin come from one plan.

@@ -15,13 +15,9 @@ import (
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
 )
-
-// maxFailuresShown is the maximum number of failed deletes that a result lists.
-const maxFailuresShown = 100
 
 // Run removes the orphans of a table. tbl may have been loaded without the claim.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
@@ -138,9 +134,8 @@ func (w *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
 }
 
 func (w *rounds) report(failures []store.DeleteFailure) {
-	rep := &w.committer.Result
-	for _, f := range failures[:min(len(failures), maxFailuresShown-len(rep.Failed))] {
-		rep.Failed = append(rep.Failed, planner.Skip{Subject: f.Path, Reason: f.Err.Error(), Files: 1})
+	for _, f := range failures {
+		w.committer.Result.AddFailedFile(f.Path, f.Err)
 	}
 }
 

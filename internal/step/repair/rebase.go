@@ -1,13 +1,11 @@
 package repair
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
 )
@@ -17,17 +15,6 @@ type attempt struct {
 	commit    *manifest.Commit            // nil if there is no snapshot
 	manifests map[string][]manifest.File  // by manifestKey
 	vectors   map[string]iceberg.DataFile // by mergeKey
-}
-
-// Rebase plans again after a commit conflict. The new plan reuses the files of p where they still apply, so a
-// retry takes a few requests however large the repair is. p's files must still exist.
-func (p *plan) Rebase(ctx context.Context, tbl *table.Table) (*plan, error) {
-	next, err := p.planner.Plan(ctx, tbl)
-	if err != nil {
-		return nil, err
-	}
-	next.previous = p.current
-	return next, nil
 }
 
 // Unused returns the files of earlier attempts that the staged plan does not reference.

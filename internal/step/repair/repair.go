@@ -216,11 +216,14 @@ func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.P
 	return c, nil
 }
 
+// Rebase plans again after a commit conflict. The new plan reuses the files of the last where they still apply, so a
+// retry takes a few requests however large the repair is. Those files must still exist.
 func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
-	next, err := c.plan.Rebase(ctx, tbl)
+	next, err := c.planner.Plan(ctx, tbl)
 	if err != nil {
 		return err
 	}
+	next.previous = c.plan.current
 
 	// The round has confirmed only the findings of the previous plan.
 	confirmed := map[string]bool{}
@@ -256,7 +259,12 @@ func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged tabl
 	if file := history.NearestStatistics(tbl.Metadata(), history.Head(tbl)); file != nil && slices.Contains(c.plan.Statistics, file.StatisticsPath) {
 		c.committer.StopInheritingStatistics()
 	}
-	staged, err = c.plan.Stage(ctx, c.round.Files, time.Now(), c.round.Summary())
+	if c.plan.Operation != "" {
+		staged, err = c.plan.stageSnapshot(ctx, c.round.Files, time.Now(), c.round.Summary())
+	} else {
+		staged = commit.MetadataUpdates(tbl)
+	}
+	staged.Updates = append(staged.Updates, removeStatistics(tbl, c.plan.Statistics...)...)
 	return staged, change{Change: c.round.NewSnapshot(), plan: c.plan}, err
 }
 

@@ -87,15 +87,12 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 		return err
 	}
 	miscounted := map[string]bool{}
-	supported := map[int]bool{}
 	for _, f := range p.findings {
 		if f.Kind == check.WrongCounts {
 			miscounted[f.File] = true
 		}
 	}
-	for _, spec := range tbl.Metadata().PartitionSpecs() {
-		supported[spec.ID()] = manifest.UnwritableReason(tbl.Metadata(), spec) == ""
-	}
+	specs := manifest.NewSpecs(tbl.Metadata())
 
 	scans := make([]*manifestScan, len(manifests))
 	err = manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
@@ -106,7 +103,7 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 		reader := tableReader
 		reader.IgnoreCounts = miscounted[m.FilePath()]
 		reader.Bounds = m.ManifestContent() == iceberg.ManifestContentDeletes
-		if !supported[int(m.PartitionSpecID())] {
+		if specs.UnwritableReason(int(m.PartitionSpecID())) != "" {
 			reader = reader.PathsOnly()
 		}
 		scans[i], err = p.scanManifest(ctx, reader, m)

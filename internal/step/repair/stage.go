@@ -13,7 +13,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
-	"compactor/internal/commit"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
@@ -25,18 +24,7 @@ const summaryPrefix = "compactor.repair."
 
 var errMismatch = outcome.WithClass(outcome.ErrIntegrity, nil, errors.New("the written files do not match the plan"))
 
-// Stage writes the plan's files and returns the commit request. properties go into the snapshot summary.
-func (p *plan) Stage(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (request table.TableCommit, err error) {
-	if p.Operation != "" {
-		request, err = p.stageSnapshot(ctx, files, now, properties)
-	} else {
-		request = commit.MetadataUpdates(p.tbl)
-	}
-
-	request.Updates = append(request.Updates, removeStatistics(p.tbl, p.Statistics...)...)
-	return request, err
-}
-
+// stageSnapshot writes the plan's files and returns the commit request. properties go into the snapshot summary.
 func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
 	commit, err := manifest.Begin(ctx, p.tbl, files)
 	if err != nil {

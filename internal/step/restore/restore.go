@@ -20,19 +20,14 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
-	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store/tableio"
 	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )
 
-const (
-	// batchSize is the number of files that are in memory at once.
-	batchSize = 4000
-	// maxFailuresShown is the maximum number of failures that a result lists.
-	maxFailuresShown = 100
-)
+// batchSize is the number of files that are in memory at once.
+const batchSize = 4000
 
 // Options configures Run. maintenance.RestoreOptions describes the fields.
 type Options struct {
@@ -153,9 +148,8 @@ func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) 
 }
 
 func (r *restoration) fail(subject string, err error) {
-	if r.rep.Failed++; r.rep.Failed <= maxFailuresShown {
-		r.committer.Result.Failed = append(r.committer.Result.Failed, planner.Skip{Subject: subject, Reason: err.Error(), Files: 1})
-	}
+	r.rep.Failed++
+	r.committer.Result.AddFailedFile(subject, err)
 }
 
 func (r *restoration) conclude() error {

@@ -2,10 +2,12 @@ package statistics
 
 import (
 	"context"
+	"slices"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
 )
 
 // singleUpdate is a commit.Prepared that writes no file and commits one metadata update.
@@ -39,17 +41,8 @@ func (setChange) Allows(action string) bool {
 func (setChange) KeptFiles() string { return "the statistics file is kept" }
 
 func (c setChange) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
-	for file := range current.Metadata().Statistics() {
-		if file.StatisticsPath == c.path {
-			return true, 0, nil
-		}
-	}
-	for file := range current.Metadata().PartitionStatistics() {
-		if file.StatisticsPath == c.path {
-			return true, 0, nil
-		}
-	}
-	return false, 0, nil
+	files := history.StatisticsFiles(current.Metadata())
+	return slices.ContainsFunc(files, func(f history.StatisticsFile) bool { return f.Path == c.path }), 0, nil
 }
 
 // removeChange is the commit.Change that detaches a statistics file from a snapshot.
