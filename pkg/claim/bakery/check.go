@@ -69,10 +69,7 @@ func settingRules(peers, version int) []settingRule {
 		{"max_worker_processes", below(links + 2), fmt.Sprint(max(8, 2*links+6)), true, Error, "replication workers count toward this limit"},
 		{"wal_retrieve_retry_interval", above(1000), "500ms", false, Warning, "it delays the restart of a failed apply worker"},
 		{"wal_receiver_status_interval", above(2), "1s", false, Warning, "it is the heartbeat interval of an idle node"},
-	}
-	if peers > 0 {
-		rules = append(rules, settingRule{"max_slot_wal_keep_size", func(v int64) bool { return v < 0 }, "8GB", false, Warning,
-			"without it the slot of a dead peer keeps WAL until the disk is full"})
+		{"max_slot_wal_keep_size", below(0), "8GB", false, Warning, "without it the slot of a dead peer keeps WAL until the disk is full"},
 	}
 	if version >= 180000 {
 		rules = append(rules, settingRule{"max_active_replication_origins", below(2 * links), fmt.Sprint(max(10, 4*links)), true, Error,
@@ -127,14 +124,11 @@ func (m *member) checkInheritedSettings(ctx context.Context) ([]Finding, error) 
      OR s.line IN ('default_transaction_read_only=on', 'default_transaction_read_only=true', 'session_replication_role=replica'))
 UNION ALL SELECT '', quote_ident(current_database()), format('SET %s TO %L', name, boot_val), name || '=' || setting FROM pg_settings
  WHERE name IN ('default_transaction_isolation', 'default_transaction_read_only') AND setting <> boot_val AND source IN ('configuration file', 'command line')`
-	rows, err := m.conn.Query(ctx, query)
-	if err != nil {
-		return nil, fmt.Errorf("read settings of roles and database on node %s: %w", m.Name, err)
-	}
+	rows, _ := m.conn.Query(ctx, query) // ForEachRow returns the error.
 
 	var findings []Finding
 	var role, db, fix, line string
-	_, err = pgx.ForEachRow(rows, []any{&role, &db, &fix, &line}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&role, &db, &fix, &line}, func() error {
 		where := "DATABASE " + db
 		if role != "" {
 			where = fmt.Sprintf("ROLE %q", role)

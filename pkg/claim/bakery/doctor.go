@@ -73,8 +73,8 @@ func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
 	// Override unsupported role and database defaults so that the checks can run. They are still
 	// reported below.
 	const setupSQL = "SET default_transaction_isolation = 'read committed'; SET default_transaction_read_only = off"
-	if _, err := m.conn.PgConn().Exec(ctx, setupSQL).ReadAll(); err != nil {
-		return nil, fmt.Errorf("prepare session on node %s: %w", m.Name, err)
+	if err := m.exec(ctx, "prepare session", setupSQL); err != nil {
+		return nil, err
 	}
 
 	// The links are checked after the peers, whose responses show whether a link works now.
@@ -193,30 +193,25 @@ func (e *examination) checkPeers(ctx context.Context) error {
 	slack := time.Since(sent)
 
 	err = e.checkResponses(ctx, id, slack, heartbeats)
-	if cleanupErr := e.exec(ctx, "delete the request to the peers", "SELECT bakery.goodbye()"); err == nil {
-		err = cleanupErr
-	}
-	return err
+	cleanupErr := e.exec(ctx, "delete the request to the peers", "SELECT bakery.goodbye()")
+	return cmp.Or(err, cleanupErr)
 }
 
 // checkResponses evaluates the responses to a hello. heartbeats is a JSON object with each peer's
 // heartbeat before the hello.
 func (e *examination) checkResponses(ctx context.Context, id int64, slack time.Duration, heartbeats string) error {
-	rows, err := e.conn.Query(ctx, `
+	rows, _ := e.conn.Query(ctx, `
 SELECT w.name, w.poke IS NOT NULL, coalesce(w.heartbeat <> $2::jsonb ->> w.name AND w.heartbeat NOT LIKE '%/none/%', false),
        coalesce(w.membership, 0), coalesce(w.schema_version, 0),
        coalesce(extract(epoch FROM w.answered_at - clock_timestamp()), 0)::float8, (SELECT max(version) FROM bakery.migrations)
-  FROM bakery.waiting($1) w`, id, heartbeats)
-	if err != nil {
-		return fmt.Errorf("read responses on node %s: %w", e.Name, err)
-	}
+  FROM bakery.waiting($1) w`, id, heartbeats) // ForEachRow returns the error.
 
 	var name string
 	var responded, alive bool
 	var membership int64
 	var schema, localSchema int
 	var ahead float64
-	_, err = pgx.ForEachRow(rows, []any{&name, &responded, &alive, &membership, &schema, &ahead, &localSchema}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&name, &responded, &alive, &membership, &schema, &ahead, &localSchema}, func() error {
 		skew := time.Duration(ahead * float64(time.Second))
 		switch {
 		case !responded:
@@ -263,21 +258,18 @@ type subscriptionState struct {
 // subscriptionState reads a subscription. PostgreSQL 16 added suborigin and changed the type of
 // substream.
 func (m *member) subscriptionState(ctx context.Context, name string) (s subscriptionState, err error) {
-	err = m.conn.QueryRow(ctx, subscriptionSQL(`
+	dest := []any{&s.exists, &s.enabled, &s.running, &s.ready, &s.onlyBakery, &s.syncCommit, &s.origin, &s.stream, &s.errors}
+	err = m.queryRow(ctx, "read subscription "+name, dest, subscriptionSQL(`
 SELECT true, s.subenabled, EXISTS (SELECT FROM pg_stat_subscription w WHERE w.subid = s.oid AND w.pid IS NOT NULL),
        (SELECT coalesce(bool_and(t.srsubstate = 'r'), false) FROM pg_subscription_rel t WHERE t.srsubid = s.oid),
        s.subpublications = ARRAY['bakery'], s.subsynccommit, coalesce(s.origin, 'any'), s.stream,
        coalesce((SELECT x.apply_error_count + x.sync_error_count FROM pg_stat_subscription_stats x WHERE x.subid = s.oid), 0)
   FROM (SELECT p.oid, p.subname, p.subdbid, p.subenabled, p.subpublications, p.subsynccommit, left(p.substream::text, 1) AS stream,
-               `+originSQL(m.version)+` AS origin FROM pg_subscription p) s %s`), name).
-		Scan(&s.exists, &s.enabled, &s.running, &s.ready, &s.onlyBakery, &s.syncCommit, &s.origin, &s.stream, &s.errors)
+               `+originSQL(m.version)+` AS origin FROM pg_subscription p) s %s`), name)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return subscriptionState{}, nil
 	}
-	if err != nil {
-		return s, fmt.Errorf("read subscription %s on node %s: %w", name, m.Name, err)
-	}
-	return s, nil
+	return s, err
 }
 
 func (e *examination) checkSubscription(ctx context.Context, peer, name string) error {

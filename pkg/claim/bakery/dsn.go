@@ -41,9 +41,6 @@ func dsnHasKeyword(dsn, keyword string) bool {
 	if u.Query().Get(keyword) != "" {
 		return true
 	}
-	if u.User == nil {
-		return false
-	}
 	if keyword == "user" {
 		return u.User.Username() != ""
 	}

@@ -303,18 +303,7 @@ func (in *installer) planJoin(context.Context) (actions []action, _ error) {
 
 // createMesh creates a mesh with m as its only node.
 func (in *installer) createMesh(ctx context.Context, m *member) error {
-	if !m.joined {
-		err := m.exec(ctx, "create mesh",
-			"INSERT INTO bakery.self (mesh, node, name, state, membership) VALUES ($1, 1, $2, 'joining', 1)", in.Mesh, m.Name)
-		if err != nil {
-			return err
-		}
-		if err := m.reload(ctx); err != nil {
-			return err
-		}
-	}
-
-	if err := m.publish(ctx); err != nil {
+	if err := in.initNode(ctx, nil, m, 1); err != nil {
 		return err
 	}
 	if err := m.exec(ctx, "activate", "UPDATE bakery.self SET state = 'active', claim_window = $1", in.Window); err != nil {

@@ -51,11 +51,7 @@ type link struct {
 // ensure creates or repairs the link. It creates the slot and subscription, replaces a slot that has
 // lost its WAL, and resets the subscription's options. It can be rerun after a crash at any point.
 func (l link) ensure(ctx context.Context) error {
-	slot, err := l.slotState(ctx)
-	if err != nil {
-		return err
-	}
-	sub, err := l.to.subscriptionState(ctx, l.name)
+	slot, sub, err := l.state(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,21 +81,21 @@ const (
 	slotLost    = "lost"
 )
 
-// slotState returns the state of the link's slot.
-func (l link) slotState(ctx context.Context) (string, error) {
-	var state string
-	err := l.from.conn.QueryRow(ctx,
+// state returns the state of the link's slot and subscription.
+func (l link) state(ctx context.Context) (slot string, sub subscriptionState, err error) {
+	err = l.from.queryRow(ctx, "look for slot "+l.name, []any{&slot},
 		// PostgreSQL 17 added invalidation_reason. Reading it through JSON yields NULL before that.
 		"SELECT CASE WHEN wal_status = 'lost' OR to_jsonb(s) ->> 'invalidation_reason' <> '' THEN 'lost' ELSE 'good' END"+
 			" FROM pg_replication_slots s WHERE slot_name = $1 AND database = current_database()",
-		l.name).Scan(&state)
+		l.name)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return slotMissing, nil
+		slot = slotMissing
+	} else if err != nil {
+		return "", sub, err
 	}
-	if err != nil {
-		return "", fmt.Errorf("look for slot %s on node %s: %w", l.name, l.from.Name, err)
-	}
-	return state, nil
+
+	sub, err = l.to.subscriptionState(ctx, l.name)
+	return slot, sub, err
 }
 
 // create creates the slot and the subscription.
@@ -240,11 +236,7 @@ func (in *installer) link(from, to *member) link {
 
 // describeRepair describes what ensure would do, or returns "" if the link needs no change.
 func (l link) describeRepair(ctx context.Context) (string, error) {
-	slot, err := l.slotState(ctx)
-	if err != nil {
-		return "", err
-	}
-	sub, err := l.to.subscriptionState(ctx, l.name)
+	slot, sub, err := l.state(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -29,9 +29,8 @@ type member struct {
 	schemaVersion int // Zero if the schema is not installed.
 }
 
-// Node states, as stored in bakery.self.
+// Node states, as stored in bakery.self. A new node starts as "joining".
 const (
-	stateJoining = "joining"
 	stateActive  = "active"
 	stateLeaving = "leaving"
 )
@@ -121,10 +120,7 @@ func (m *member) reload(ctx context.Context) error {
 	}
 	m.joined = true
 
-	rows, err := m.conn.Query(ctx, "SELECT node, name FROM bakery.peers")
-	if err != nil {
-		return fmt.Errorf("read peers of node %s: %w", m.Name, err)
-	}
+	rows, _ := m.conn.Query(ctx, "SELECT node, name FROM bakery.peers") // ForEachRow returns the error.
 	var id int
 	var name string
 	_, err = pgx.ForEachRow(rows, []any{&id, &name}, func() error {
@@ -172,10 +168,8 @@ func (m *member) queryRow(ctx context.Context, action string, dest []any, sql st
 // poll calls done until it returns true or limit elapses. The limit does not interrupt a running
 // query, because that would close the session.
 func poll(ctx context.Context, limit time.Duration, action string, done func(context.Context) (bool, error)) error {
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
+	deadline := time.After(limit)
+	tick := time.Tick(50 * time.Millisecond)
 
 	for {
 		ok, err := done(ctx)
@@ -186,8 +180,8 @@ func poll(ctx context.Context, limit time.Duration, action string, done func(con
 			return nil
 		}
 		select {
-		case <-tick.C:
-		case <-deadline.C:
+		case <-tick:
+		case <-deadline:
 			return fmt.Errorf("wait until %s: timed out after %s", action, limit)
 		case <-ctx.Done():
 			return fmt.Errorf("wait until %s: %w", action, context.Cause(ctx))

@@ -101,7 +101,7 @@ func Migrate(ctx context.Context, conn *pgx.Conn, steps []Migration) (from, to i
 		if _, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock(hashtextextended('bakery migrations', 0))"); err != nil {
 			return fmt.Errorf("lock migrations: %w", err)
 		}
-		if err := execScript(ctx, tx, string(roles)); err != nil {
+		if _, err := tx.Exec(ctx, string(roles)); err != nil { // Without arguments, pgx accepts multiple statements.
 			return fmt.Errorf("create roles and schema: %w", err)
 		}
 		from, to, err = applyMigrations(ctx, tx, steps)
@@ -118,7 +118,7 @@ func applyMigrations(ctx context.Context, tx pgx.Tx, steps []Migration) (from, t
 	const table = `SET LOCAL ROLE bakery_owner;
 CREATE TABLE IF NOT EXISTS bakery.migrations (
   version integer PRIMARY KEY, name text NOT NULL, applied_at timestamptz NOT NULL DEFAULT clock_timestamp())`
-	if err := execScript(ctx, tx, table); err != nil {
+	if _, err := tx.Exec(ctx, table); err != nil {
 		return 0, 0, fmt.Errorf("create list of migrations: %w", err)
 	}
 
@@ -133,7 +133,7 @@ CREATE TABLE IF NOT EXISTS bakery.migrations (
 		if step.Version <= from {
 			continue
 		}
-		if err := execScript(ctx, tx, step.SQL); err != nil {
+		if _, err := tx.Exec(ctx, step.SQL); err != nil {
 			return 0, 0, fmt.Errorf("run migration %d %s: %w", step.Version, step.Name, err)
 		}
 		_, err := tx.Exec(ctx, "INSERT INTO bakery.migrations (version, name) VALUES ($1, $2)", step.Version, step.Name)
@@ -142,12 +142,4 @@ CREATE TABLE IF NOT EXISTS bakery.migrations (
 		}
 	}
 	return from, latestVersion(steps), nil
-}
-
-// execScript runs multiple statements, which requires the simple protocol.
-func execScript(ctx context.Context, tx pgx.Tx, sql string) error {
-	if _, err := tx.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol); err != nil {
-		return fmt.Errorf("run script: %w", err)
-	}
-	return nil
 }

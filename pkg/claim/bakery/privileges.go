@@ -143,10 +143,7 @@ SELECT CASE WHEN NOT has_schema_privilege(r.oid, 'bakery', 'USAGE') OR EXISTS (
 		return err
 	}
 
-	if _, err := m.conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
-		return fmt.Errorf("grant the published tables to role %s on node %s: %w", user, m.Name, err)
-	}
-	return nil
+	return m.exec(ctx, "grant the published tables to role "+user, sql)
 }
 
 // classifyDenied converts a permission error into a *CheckError.

@@ -19,10 +19,7 @@ type Registration struct {
 
 // Registry returns the registrations, ordered by table. It is read-only.
 func Registry(ctx context.Context, conn *pgx.Conn) ([]Registration, error) {
-	rows, err := conn.Query(ctx, "SELECT r.table_name, r.relation, r.node, r.node_name, r.registered_at FROM bakery.registered() r")
-	if err != nil {
-		return nil, fmt.Errorf("list registry: %w", err)
-	}
+	rows, _ := conn.Query(ctx, "SELECT r.table_name, r.relation, r.node, r.node_name, r.registered_at FROM bakery.registered() r") // CollectRows returns the error.
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Registration])
 	if err != nil {
 		return nil, fmt.Errorf("read registry: %w", err)

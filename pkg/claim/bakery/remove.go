@@ -263,11 +263,10 @@ func Uninstall(ctx context.Context, n Node, force bool) error {
 		return fmt.Errorf("uninstall node %s: %w", n.Name, ErrStillMember)
 	}
 
-	if m.joined {
-		for peer := range m.peers {
-			if err := (&installer{Plan: Plan{Mesh: m.mesh, Timeout: defaultTimeout}}).dropLinks(ctx, m, peer); err != nil {
-				return err
-			}
+	in := &installer{Plan: Plan{Mesh: m.mesh, Timeout: defaultTimeout}}
+	for peer := range m.peers {
+		if err := in.dropLinks(ctx, m, peer); err != nil {
+			return err
 		}
 	}
 	if err := m.exec(ctx, "drop publication", "DROP PUBLICATION IF EXISTS bakery"); err != nil {

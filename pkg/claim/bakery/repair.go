@@ -97,11 +97,7 @@ func (in *installer) planLinks(ctx context.Context, members []*member) ([]link, 
 				continue
 			}
 			l := in.link(from, to)
-			slot, err := l.slotState(ctx)
-			if err != nil {
-				return nil, err
-			}
-			sub, err := to.subscriptionState(ctx, l.name)
+			slot, sub, err := l.state(ctx)
 			if err != nil {
 				return nil, err
 			}

@@ -57,13 +57,10 @@ func (a MissingAck) Reason() string {
 // Status lists the claims on a table, or on all tables if table is empty. Held claims come first,
 // then waiting claims in ticket order. It is read-only and requires the bakery_writer role.
 func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) {
-	rows, err := conn.Query(ctx, `SELECT s.table_name, s.ticket, s.node_name, s.state = 'entered', s.holder, s.pid,
+	rows, _ := conn.Query(ctx, `SELECT s.table_name, s.ticket, s.node_name, s.state = 'entered', s.holder, s.pid,
        extract(epoch FROM clock_timestamp() - s.claimed_at)::float8,
        coalesce(extract(epoch FROM clock_timestamp() - s.entered_at), 0)::float8, s.orphan, s.missing, s.away
-  FROM bakery.status(nullif($1::text, '')) s`, table)
-	if err != nil {
-		return nil, fmt.Errorf("list claims: %w", err)
-	}
+  FROM bakery.status(nullif($1::text, '')) s`, table) // ForEachRow returns the error.
 
 	var claims []Claim
 	var missing, disconnected [][]string
@@ -71,7 +68,7 @@ func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) 
 	var age, held float64
 	var rowMissing, rowDisconnected []string
 	dest := []any{&c.Table, &c.Ticket, &c.Node, &c.Entered, &c.Holder, &c.Pid, &age, &held, &c.Orphan, &rowMissing, &rowDisconnected}
-	_, err = pgx.ForEachRow(rows, dest, func() error {
+	_, err := pgx.ForEachRow(rows, dest, func() error {
 		c.Age = seconds(age)
 		c.HeldFor = seconds(held)
 		claims = append(claims, c)
