@@ -117,7 +117,7 @@ func (a *advisoryClaimer) lock(ctx context.Context, conn *pgx.Conn, key Key, opt
 		return 0, err
 	}
 
-	w := &pgWait{server: a.server, key: key, conn: conn, opts: opts.AcquireOptions, started: opts.started}
+	w := &pgWait{server: a.server, key: key, conn: conn, opts: opts}
 	w.block = func(ctx context.Context) error {
 		_, err := conn.Exec(ctx, advisoryLockSQL, key.String(), a.server.holder)
 		return err //nolint:wrapcheck // pgWait names the key.

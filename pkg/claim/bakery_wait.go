@@ -64,7 +64,7 @@ func (s *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 
 // lock waits for the node-local lock while a second connection monitors its holder.
 func (s *bakeryLock) lock(ctx context.Context) error {
-	w := &pgWait{server: s.server, key: s.key, conn: s.conn, opts: s.opts.AcquireOptions, started: s.opts.started}
+	w := &pgWait{server: s.server, key: s.key, conn: s.conn, opts: s.opts}
 	w.block = func(ctx context.Context) error {
 		_, err := s.conn.Exec(ctx, "SELECT bakery.lock($1::text)", s.key.String())
 		return err //nolint:wrapcheck // pgWait names the key.
@@ -257,10 +257,8 @@ func (s *bakeryLock) yield(ctx context.Context, reason string) error {
 		return err
 	}
 
-	backoff := time.NewTimer(s.server.cfg.Window / 8)
-	defer backoff.Stop()
 	select {
-	case <-backoff.C:
+	case <-time.After(s.server.cfg.Window / 8):
 	case <-ctx.Done():
 	}
 	return errWithdrawn

@@ -253,7 +253,7 @@ SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL client_connection_
 			break
 		}
 
-		w := &pgWait{server: s, key: key, conn: conn, opts: opts.AcquireOptions, started: opts.started}
+		w := &pgWait{server: s, key: key, conn: conn, opts: opts}
 		if err := c.wait(ctx, w, held, refs[0]); err != nil {
 			return held, s.classifyColdFront(err)
 		}

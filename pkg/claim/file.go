@@ -174,7 +174,7 @@ func tryLock(path string) (*os.File, error) {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
 
-	err = flock(f)
+	err = flock(f, syscall.LOCK_EX)
 	if err == nil {
 		err = checkSameFile(f, path)
 	}
@@ -202,10 +202,10 @@ func openLockFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// flock takes an exclusive lock without blocking.
-func flock(f *os.File) error {
+// flock takes a shared or exclusive lock without blocking.
+func flock(f *os.File, kind int) error {
 	for {
-		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		err := syscall.Flock(int(f.Fd()), kind|syscall.LOCK_NB)
 		if !errors.Is(err, syscall.EINTR) {
 			return err //nolint:wrapcheck // Callers check the errno and add the path.
 		}
@@ -241,16 +241,12 @@ func (h holderRecord) age(now time.Time) time.Duration {
 	return max(now.Sub(h.Since), 0)
 }
 
+// writeHolder replaces the content of a file that was just opened.
 func writeHolder(f *os.File, h holderRecord) error {
-	data, err := json.Marshal(h)
-	if err != nil {
-		return err //nolint:wrapcheck // Two plain fields; the caller adds the key.
-	}
 	if err := f.Truncate(0); err != nil {
 		return err //nolint:wrapcheck // An *os.PathError names the file.
 	}
-	_, err = f.WriteAt(append(data, '\n'), 0)
-	return err //nolint:wrapcheck // An *os.PathError names the file.
+	return json.NewEncoder(f).Encode(h) //nolint:wrapcheck // An *os.PathError names the file.
 }
 
 // readHolder returns the lock file's record, or the zero value if it is missing or unreadable.
@@ -273,7 +269,7 @@ func readHolder(path string) holderRecord {
 	return h
 }
 
-// fileLease holds the locked files of a claim.
+// fileLease holds the locked files of a claim. In ModeNone it is empty, and cannot be lost.
 type fileLease []*os.File
 
 // check verifies that the locked files are still the files that other writers would lock. A paused

@@ -69,16 +69,14 @@ func (m *monitor) latest(ctx context.Context) waitState {
 
 func (m *monitor) loop(ctx context.Context) {
 	defer close(m.ended)
-	timer := time.NewTimer(min(monitorDelay, m.wait.server.cfg.Timing.Monitor))
-	defer timer.Stop()
-	for {
+	interval := m.wait.server.cfg.Timing.Monitor
+	for delay := min(monitorDelay, interval); ; delay = interval {
 		select {
 		case <-ctx.Done():
 			return
-		case <-timer.C:
+		case <-time.After(delay):
+			m.poll(ctx)
 		}
-		m.poll(ctx)
-		timer.Reset(m.wait.server.cfg.Timing.Monitor)
 	}
 }
 
@@ -92,7 +90,7 @@ func (m *monitor) poll(ctx context.Context) {
 		return err
 	})
 	if err != nil {
-		state = unknownHolderState(err)
+		state = waitState{queued: true, Waiting: Waiting{Detail: "holder cannot be read: " + err.Error()}}
 	}
 	m.report(ctx, state)
 }
@@ -121,10 +119,6 @@ func (m *monitor) abortIfMissing(ctx context.Context, conn *pgx.Conn, state wait
 	}
 }
 
-func unknownHolderState(err error) waitState {
-	return waitState{queued: true, Waiting: Waiting{Detail: "holder cannot be read: " + err.Error()}}
-}
-
 // report stores the state and calls OnWait, unless our session is not queued or ctx is done.
 func (m *monitor) report(ctx context.Context, state waitState) {
 	if !state.queued || ctx.Err() != nil {
@@ -137,7 +131,7 @@ func (m *monitor) report(ctx context.Context, state waitState) {
 	m.mu.Unlock()
 
 	if m.wait.opts.OnWait != nil {
-		state.Elapsed = m.wait.server.cfg.Now().Sub(m.wait.started)
+		state.Elapsed = m.wait.server.cfg.Now().Sub(m.wait.opts.started)
 		m.wait.opts.OnWait(state.Waiting)
 	}
 }

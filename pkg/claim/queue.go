@@ -21,9 +21,7 @@ type pgWait struct {
 	server *pgServer
 	key    Key
 	conn   *pgx.Conn
-	opts   AcquireOptions
-	// started is when Acquire was called.
-	started time.Time
+	opts   waitOptions
 	// block runs the blocking statement.
 	block func(ctx context.Context) error
 	// observe reads the state of the wait over the monitoring connection.
@@ -86,20 +84,21 @@ func (w *pgWait) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("acquire claim %s: %w", w.key, context.Cause(ctx))
 	}
-	return found.heldError(w.key, w.server.cfg.Now().Sub(w.started))
+	return found.heldError(w.key, w.server.cfg.Now().Sub(w.opts.started))
 }
 
 // await waits for the statement. It sets gaveUp if the timeout expires or ctx is done first.
 func (w *pgWait) await(ctx context.Context, done <-chan error) (gaveUp bool, err error) {
 	var timeout <-chan time.Time
 	if w.opts.Timeout > 0 {
-		timer := time.NewTimer(w.opts.Timeout - w.server.cfg.Now().Sub(w.started))
-		defer timer.Stop()
-		timeout = timer.C
+		timeout = time.After(w.opts.Timeout - w.server.cfg.Now().Sub(w.opts.started))
 	}
 	select {
 	case err := <-done:
-		return false, w.wrapError(err)
+		if err != nil {
+			return false, fmt.Errorf("acquire claim %s: %w", w.key, err)
+		}
+		return false, nil
 	case <-ctx.Done():
 		return true, nil
 	case <-timeout:
@@ -107,22 +106,12 @@ func (w *pgWait) await(ctx context.Context, done <-chan error) (gaveUp bool, err
 	}
 }
 
-// wrapError adds the table to a non-nil error from the blocking statement.
-func (w *pgWait) wrapError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("acquire claim %s: %w", w.key, err)
-}
-
 // waitForStatementExit waits for the statement to end, and closes its connection after Timing.Release.
 func (w *pgWait) waitForStatementExit(done <-chan error, abort func()) error {
-	timer := time.NewTimer(w.server.cfg.Timing.Release)
-	defer timer.Stop()
 	select {
 	case err := <-done:
 		return err
-	case <-timer.C:
+	case <-time.After(w.server.cfg.Timing.Release):
 		abort()
 		return <-done
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -87,7 +86,7 @@ func newServer(cfg Config) (*pgServer, error) {
 		}
 	}
 	s.address = fmt.Sprintf("%s/%s (user %s)", strings.Join(hosts, ","), conf.Database, conf.User)
-	s.holder = truncate(toPrintableASCII(cfg.Holder), applicationNameBytes-grantTimeSuffixBytes)
+	s.holder = fmt.Sprintf("%.*s", applicationNameBytes-grantTimeSuffixBytes, toPrintableASCII(cfg.Holder))
 	conf.RuntimeParams["application_name"] = s.holder
 	return s, nil
 }
@@ -280,17 +279,6 @@ func toPrintableASCII(s string) string {
 		}
 		return r
 	}, s)
-}
-
-// truncate cuts s to at most n bytes without breaking a character.
-func truncate(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
 }
 
 // checkPooler rejects a pooled connection unless the pooler is declared to be in session mode.

@@ -76,10 +76,7 @@ func contendersSQL(key lockKey) string {
 
 // readContenders adds the holder and the waiters of a lock to status.
 func (s *pgServer) readContenders(ctx context.Context, conn *pgx.Conn, key lockKey, status *Status) error {
-	rows, err := conn.Query(ctx, contendersSQL(key), status.Reference)
-	if err != nil {
-		return fmt.Errorf("list holder and waiters of claim %s at PostgreSQL %s: %w", status.Reference, s.address, err)
-	}
+	rows, _ := conn.Query(ctx, contendersSQL(key), status.Reference) // rows.Err returns the error.
 	defer rows.Close()
 
 	for rows.Next() {
@@ -158,10 +155,7 @@ func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m col
 
 	// Merge the mesh's claims into the node-local status. The holder of the node-local lock holds the table only once
 	// it has every ack. Until then, the oldest remote claim does.
-	rows, err := conn.Query(ctx, coldFrontClaimsSQL, s.Reference)
-	if err != nil {
-		return fmt.Errorf("list claims on %s at PostgreSQL %s: %w", s.Reference, c.server.address, err)
-	}
+	rows, _ := conn.Query(ctx, coldFrontClaimsSQL, s.Reference) // CollectRows returns the error.
 	type row struct {
 		Ticket int64
 		Node   int
@@ -169,7 +163,7 @@ func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m col
 	}
 	claims, err := pgx.CollectRows(rows, pgx.RowToStructByPos[row])
 	if err != nil {
-		return fmt.Errorf("read claims on %s: %w", s.Reference, err)
+		return fmt.Errorf("list claims on %s at PostgreSQL %s: %w", s.Reference, c.server.address, err)
 	}
 
 	local := s.Holder
@@ -257,18 +251,13 @@ func isLocked(path string) (taken bool, err error) {
 	}
 	defer f.Close() //nolint:errcheck // Closing releases the shared lock; nothing was written.
 
-	for {
-		err := syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
-		switch {
-		case errors.Is(err, syscall.EINTR):
-		case errors.Is(err, syscall.EWOULDBLOCK):
-			return true, nil
-		case err != nil:
-			return false, fmt.Errorf("test lock of %s: %w", path, err)
-		default:
-			return false, nil
-		}
+	switch err := flock(f, syscall.LOCK_SH); {
+	case errors.Is(err, syscall.EWOULDBLOCK):
+		return true, nil
+	case err != nil:
+		return false, fmt.Errorf("test lock of %s: %w", path, err)
 	}
+	return false, nil
 }
 
 func (n *noopClaimer) Status(_ context.Context, key Key) (Status, error) {

@@ -60,15 +60,11 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	c.Set(tb, "coldfront.loopback_dsn", dsn)
 
 	listener := c.connect(tb)
-	if _, err := listener.Exec(c.ctx, "LISTEN double_claim"); err != nil {
-		tb.Fatalf("listen for claims: %v", err)
-	}
-	if _, err := listener.Exec(c.ctx, "LISTEN double_release"); err != nil {
-		tb.Fatalf("listen for releases: %v", err)
+	if _, err := listener.Exec(c.ctx, "LISTEN double_claim; LISTEN double_release"); err != nil {
+		tb.Fatalf("listen for claims and releases: %v", err)
 	}
 
-	c.wg.Add(1)
-	go c.serve(listener)
+	c.wg.Go(func() { c.serve(listener) })
 	return c
 }
 
@@ -174,10 +170,7 @@ func (c *ColdFront) Claims(tb testing.TB, ref string) []int64 {
 	conn := c.connect(tb)
 	defer closeConn(conn)
 
-	rows, err := conn.Query(c.ctx, "SELECT ticket FROM coldfront.claims WHERE iceberg_table = $1 ORDER BY ticket", ref)
-	if err != nil {
-		tb.Fatalf("read claims: %v", err)
-	}
+	rows, _ := conn.Query(c.ctx, "SELECT ticket FROM coldfront.claims WHERE iceberg_table = $1 ORDER BY ticket", ref) // CollectRows returns the error.
 	tickets, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	if err != nil {
 		tb.Fatalf("read claims: %v", err)
@@ -197,7 +190,6 @@ func (c *ColdFront) connect(tb testing.TB) *pgx.Conn {
 
 // serve simulates node 2 and the extension's end-of-transaction callback.
 func (c *ColdFront) serve(listener *pgx.Conn) {
-	defer c.wg.Done()
 	defer closeConn(listener)
 
 	peer, err := pgx.Connect(c.ctx, c.dsn)
@@ -212,8 +204,7 @@ func (c *ColdFront) serve(listener *pgx.Conn) {
 			return
 		}
 		if n.Channel == "double_release" {
-			c.wg.Add(1)
-			go c.releaseAtTransactionEnd(n.Payload)
+			c.wg.Go(func() { c.releaseAtTransactionEnd(n.Payload) })
 			continue
 		}
 		if err := ackClaims(c.ctx, peer, n.Payload); err != nil {
@@ -224,7 +215,6 @@ func (c *ColdFront) serve(listener *pgx.Conn) {
 
 // releaseAtTransactionEnd deletes the claim once the transaction that took it has ended.
 func (c *ColdFront) releaseAtTransactionEnd(ticket string) {
-	defer c.wg.Done()
 	conn, err := pgx.Connect(c.ctx, c.dsn)
 	if err != nil {
 		return

@@ -84,8 +84,7 @@ func newTableStatus(name, source string, st claim.Status) tableStatus {
 
 	toStatus := func(p claim.Contender) claimantStatus { return claimantStatus{p, result.Seconds(p.Duration)} }
 	if st.Holder != nil {
-		holder := toStatus(*st.Holder)
-		out.Holder = &holder
+		out.Holder = new(toStatus(*st.Holder))
 	}
 	for _, w := range st.Waiters {
 		out.Waiters = append(out.Waiters, toStatus(w))

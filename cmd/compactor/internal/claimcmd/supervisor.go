@@ -42,9 +42,6 @@ func inForeground() bool {
 	return err == nil && group == syscall.Getpgrp()
 }
 
-// waitResult holds the result of exec.Cmd.Wait.
-type waitResult struct{ err error }
-
 // forwardedSignals returns the signals to forward, excluding any that this process ignores.
 func forwardedSignals() []os.Signal {
 	return slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)
@@ -61,8 +58,8 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 
 	for {
 		select {
-		case e := <-exited:
-			return p.status(e.err)
+		case err := <-exited:
+			return p.status(err)
 		case s := <-signals:
 			p.forward(s)
 		case <-claimCtx.Done():
@@ -74,17 +71,17 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 
 // start starts the command from an OS thread that lives until the command exits, because Linux sends
 // the parent-death signal when the creating thread exits.
-func (p *supervisor) start() (exited <-chan waitResult, err error) {
+func (p *supervisor) start() (exited <-chan error, err error) {
 	p.cmd.SysProcAttr = childProcAttr(p.ownGroup)
 	started := make(chan error)
-	done := make(chan waitResult, 1)
+	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := p.cmd.Start()
 		started <- err
 		if err == nil {
-			done <- waitResult{p.cmd.Wait()}
+			done <- p.cmd.Wait()
 		}
 	}()
 	return done, <-started
@@ -117,13 +114,12 @@ func (p *supervisor) kill(sig syscall.Signal) {
 
 // terminate sends SIGTERM and, after the grace period, SIGKILL. It also kills any processes left in
 // the command's group. Incoming signals are discarded while it waits.
-func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signal) {
+func (p *supervisor) terminate(exited <-chan error, signals <-chan os.Signal) {
 	p.log.Error().Stringer("grace", p.grace).Msg("claim lost; sending SIGTERM to the command")
 	p.kill(syscall.SIGTERM)
 	p.kill(syscall.SIGCONT)
 
-	graceTimer := time.NewTimer(p.grace)
-	defer graceTimer.Stop()
+	graceOver := time.After(p.grace)
 	for {
 		select {
 		case <-exited:
@@ -133,7 +129,7 @@ func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signa
 			}
 			return
 		case <-signals:
-		case <-graceTimer.C:
+		case <-graceOver:
 			p.log.Error().Msg("grace period expired; sending SIGKILL to the command")
 			p.kill(syscall.SIGKILL)
 			<-exited

@@ -32,9 +32,7 @@ func (d *doctor) checkClaim(ctx context.Context) {
 	if _, isSetup := errors.AsType[*claim.SetupError](err); err != nil && !isSetup || d.cfg.Claim.Postgres == "" {
 		return
 	}
-	switch configured {
-	case claim.ModeFile, claim.ModeNone:
-	default:
+	if configured != claim.ModeFile && configured != claim.ModeNone {
 		d.checkPostgres(ctx)
 	}
 }
