@@ -332,7 +332,6 @@ func CutLengthPrefixed(b []byte) (value, rest []byte, err error) {
 // CountRows returns the number of rows that start in a page of a repeated column, given its repetition levels.
 // It also reports whether the page starts at a row boundary, which only v2 pages must.
 func CountRows(p *Page, rep []byte, desc ColumnDescriptor) (rows int, startsRow bool, err error) {
-
 	rows, first, err := CountRLE(rep, BitWidth(uint32(desc.MaxRep)), p.NumValues(), 0)
 	if err != nil {
 		return 0, false, fmt.Errorf("repetition levels: %w", err)

@@ -269,7 +269,7 @@ func readHolder(path string) holderRecord {
 	return h
 }
 
-// fileLease holds the locked files of a claim. In ModeNone it is empty, and cannot be lost.
+// fileLease holds the locked files of a claim.
 type fileLease []*os.File
 
 // check verifies that the locked files are still the files that other writers would lock. A paused

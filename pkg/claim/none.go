@@ -27,6 +27,17 @@ func (n *noopClaimer) Acquire(ctx context.Context, key Key, _ AcquireOptions) (*
 	}
 	return n.adopt(ctx, n.cfg, grant{
 		key: key, mode: ModeNone, reference: key.String(), started: n.cfg.Now(),
-		lease: fileLease{}, term: n.cfg.Timing.FileCAS,
+		lease: noopLease{}, term: n.cfg.Timing.FileCAS,
 	})
+}
+
+// noopLease is a lease that cannot be lost.
+type noopLease struct{}
+
+func (noopLease) check(context.Context) error   { return nil }
+func (noopLease) release(context.Context) error { return nil }
+func (noopLease) abandon()                      {}
+func (noopLease) idle(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
 }

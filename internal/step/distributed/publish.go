@@ -55,6 +55,9 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 	if !slices.Equal(origin.Table, current.Identifier()) {
 		return fmt.Errorf("these are results for %s, not for %s: %w", tablename.String(origin.Table), tablename.Of(current), outcome.ErrSkipped)
 	}
+	if planned := cmp.Or(origin.Branch, table.MainBranch); planned != branchview.Name(current) {
+		return fmt.Errorf("these are results for branch %s, not for %s: %w", planned, branchview.Name(current), outcome.ErrSkipped)
+	}
 	if err := cmp.Or(branchview.Check(current), commit.CheckFileAge(origin.Plan.Now)); err != nil {
 		return err
 	}
