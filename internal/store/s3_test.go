@@ -171,6 +171,7 @@ func TestS3Delete_BatchesAndReportsFailures(t *testing.T) {
 	require.Len(t, de.Failed, 1)
 	require.Equal(t, paths[1], de.Failed[0].Path)
 	require.ErrorIs(t, err, fs.ErrPermission)
+	require.False(t, store.IsStoreWideError(err), "one protected object must not stop the table's other steps")
 }
 
 func TestS3Delete_FallsBackToSingleDeletes(t *testing.T) {
