@@ -62,6 +62,14 @@ func MayHideData(createdBy string) bool {
 	return found && !isAtLeast(version, [2]int{2, 2})
 }
 
+// WritesCrossPagePrefixes reports whether a writer encodes the first value of a page relative to
+// the last value of the previous page, as parquet-mr did before 1.8 (PARQUET-246). Readers detect
+// such files by created_by, which splicing would replace.
+func WritesCrossPagePrefixes(createdBy string) bool {
+	name, version, _ := strings.Cut(createdBy, " ")
+	return name == "parquet-mr" && !isAtLeast(strings.TrimPrefix(version, "version "), [2]int{1, 8})
+}
+
 // isAtLeast compares the major and minor numbers of a version. An unparsable version counts as 0.0.
 func isAtLeast(version string, minimum [2]int) bool {
 	var numbers [2]int

@@ -247,23 +247,9 @@ func (f *File) RowGroups() []RowGroup {
 // RuleCrossPagePrefixes applies to DELTA_BYTE_ARRAY values that may refer to the previous page.
 const RuleCrossPagePrefixes parquet.Rule = "DELTA_BYTE_ARRAY prefixes may cross pages (PARQUET-246)"
 
-// writesCrossPagePrefixes reports whether a writer encodes the first value of a page relative to
-// the last value of the previous page, as parquet-mr did before 1.8 (PARQUET-246). Readers detect
-// such files by created_by, which splicing would replace.
-func writesCrossPagePrefixes(createdBy string) bool {
-	if !strings.HasPrefix(createdBy, "parquet-mr") {
-		return false
-	}
-	var major, minor int
-	if n, _ := fmt.Sscanf(createdBy, "parquet-mr version %d.%d", &major, &minor); n < 2 {
-		return true
-	}
-	return major < 1 || (major == 1 && minor < 8)
-}
-
 // checkPrefixes returns an UnsupportedError if an output column is affected by PARQUET-246.
 func (f *File) checkPrefixes(g *parquet.RowGroup) error {
-	if !writesCrossPagePrefixes(f.Footer.CreatedBy) {
+	if !parquet.WritesCrossPagePrefixes(f.Footer.CreatedBy) {
 		return nil
 	}
 	for _, leaf := range f.Schema.Sources() {

@@ -19,6 +19,7 @@ func TestOpen_RejectsCrossPagePrefixes(t *testing.T) {
 		"parquet-mr compiled on a Sunday":     true,
 		"parquet-mr version 1.8.0 (build 0)":  false,
 		"parquet-mr version 1.13.1 (build 0)": false, "parquet-mr version 2.0.0": false, "parquet-cpp version 1.5.1": false, "": false,
+		"parquet-mr-trino version 476 (build n/a)": false,
 	} {
 		_, err := OpenBytes(withCreatedBy(t, raw, writer), &schema.Resolver{Schema: fuzzSchema()}, nil)
 		if !wantErr {
