@@ -44,8 +44,7 @@ func (r *Replacement) filter(ctx context.Context, c *Commit, manifests []iceberg
 
 	uncached := slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
 		_, known := r.filtered[m.FilePath()]
-		onlyDeletedEntries := HasNoLiveEntries(m)
-		return known || onlyDeletedEntries
+		return known || HasNoLiveEntries(m)
 	})
 
 	malformed, err := FindMalformed(ctx, c.tbl, uncached)

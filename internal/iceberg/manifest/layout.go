@@ -43,16 +43,9 @@ func parseLayout(schema []byte) (entryLayout, error) {
 }
 
 func isUnknownField(f avroField) bool {
-	switch f.name {
-	case "status", "snapshot_id", "sequence_number", "file_sequence_number", "data_file",
-		"content", "file_path", "file_format", "partition", "record_count", "file_size_in_bytes", "block_size_in_bytes",
-		"column_sizes", "value_counts", "null_value_counts", "nan_value_counts", "distinct_counts", "lower_bounds", "upper_bounds",
-		"key_metadata", "split_offsets", "equality_ids", "sort_order_id", "first_row_id",
-		"referenced_data_file", "content_offset", "content_size_in_bytes":
-		return false
-	default:
-		return true
-	}
+	_, inEntry := entryFields[f.name]
+	_, inFile := entryFields["data_file."+f.name]
+	return !inEntry && !inFile && f.name != "data_file" && f.name != "partition"
 }
 
 // recordFields returns the fields of a record type, or of the record in a union.

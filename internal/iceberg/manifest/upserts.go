@@ -86,8 +86,7 @@ func (r Reader) describeUpserts(ctx context.Context, commits []*table.Snapshot) 
 
 		manifests, err := r.List(*s)
 		for _, m := range manifests {
-			isDeletes := m.ManifestContent() == iceberg.ManifestContentDeletes
-			if m.SnapshotID() == s.SnapshotID && m.HasAddedFiles() && isDeletes == addsEqualityDeletes(s) {
+			if m.SnapshotID() == s.SnapshotID && m.HasAddedFiles() && HasDeletes(m) == addsEqualityDeletes(s) {
 				u.addSpec(m.PartitionSpecID())
 			}
 		}
