@@ -199,7 +199,7 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 	expired, err := expire.Run(ctx, s.Config(), tbl, e.options(snapshots))
 	for _, round := range expired.Rounds {
 		round.Round = len(s.Result.Rounds) + 1
-		s.Result.Rounds = append(s.Result.Rounds, round)
+		s.Result.AddRound(round)
 	}
 	if err != nil {
 		return err

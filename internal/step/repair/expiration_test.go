@@ -119,6 +119,18 @@ func TestRepair_KeepsTheWayBackOfAnotherBranch(t *testing.T) {
 	require.Empty(t, rep.Repair.Expired)
 }
 
+func TestRepair_ClaimHoldIncludesTheExpiration(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(3)
+	loseOutput(f, func() {})
+
+	rep, err := f.Apply(expireBroken)
+	require.NoError(t, err)
+	require.Len(t, rep.Rounds, 2)
+	require.Positive(t, rep.Rounds[1].ClaimHold)
+	require.Equal(t, rep.Rounds[0].ClaimHold+rep.Rounds[1].ClaimHold, rep.ClaimHold)
+}
+
 func TestRepair_KeepsUnrelatedSnapshots(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(3)
