@@ -98,13 +98,15 @@ func testLocations(t *testing.T, w locationWriter) {
 				tbl, err := l.catalog.LoadTable(t.Context(), []string{namespace, name})
 				require.NoError(t, err)
 				require.True(t, strings.HasSuffix(tbl.Location(), "/"+name), tbl.Location())
+				lake := *l
 				dirs := []string{tbl.Location()}
 				if len(properties) > 0 {
 					dirs = []string{external, properties["write.metadata.path"], tbl.Location()}
+					lake.env = append(slices.Clone(l.env), "COMPACTOR_DEFAULTS_EXPIRE_LOCATIONS="+strings.Join(dirs, ", "))
 				}
 
 				others := l.listOutside(root, dirs...)
-				l.runEveryStep(tablename.Of(tbl), dirs[0])
+				lake.runEveryStep(tablename.Of(tbl), dirs[0])
 				require.Equal(t, others, l.listOutside(root, dirs...), "files outside %s", name)
 			}
 
@@ -185,6 +187,7 @@ func (l *sqlLake) runEveryStep(name, dir string) {
 	change("", "compact", "--rewrite-all", "--verify")
 	change(l.run(l.run("", "tasks", "--rewrite-all", name), "work"), "publish")
 	change("", "statistics")
+	written := parquetFiles()
 	change("", "expire", "--older-than", "0s")
 	live := parquetFiles()
 	require.Len(t, live, 1)
@@ -194,7 +197,7 @@ func (l *sqlLake) runEveryStep(name, dir string) {
 	change("", "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight", "--location", dir)
 	require.Equal(t, live, parquetFiles())
 	change("", "restore", "--all-runs")
-	require.ElementsMatch(t, append(live, orphan), parquetFiles())
+	require.ElementsMatch(t, append(written, orphan), parquetFiles(), "the trash has the expired files too")
 
 	// The command that check prints must work in a shell.
 	ident, err := tablename.Parse(name)
