@@ -40,12 +40,12 @@ type Table struct {
 	originals map[string][]byte // nil for a new file
 }
 
-// Open prepares to corrupt a table.
+// Open prepares to corrupt a table, including its files outside its directory.
 func Open(tb testing.TB, tbl *table.Table) *Table {
 	tb.Helper()
 	files, err := tbl.FS(context.Background())
 	require.NoError(tb, err)
-	return &Table{tb: tb, tbl: tbl, files: files.(*store.FS), originals: map[string][]byte{}}
+	return &Table{tb: tb, tbl: tbl, files: files.(*store.FS).WithoutScope(), originals: map[string][]byte{}}
 }
 
 // Restore undoes all changes. Do not call it after a commit, which may refer to the new files.
