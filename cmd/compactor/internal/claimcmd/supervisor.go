@@ -42,6 +42,9 @@ func inForeground() bool {
 	return err == nil && group == syscall.Getpgrp()
 }
 
+// waitResult holds the result of exec.Cmd.Wait.
+type waitResult struct{ err error }
+
 // forwardedSignals returns the signals to forward, excluding any that this process ignores.
 func forwardedSignals() []os.Signal {
 	return slices.DeleteFunc([]os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2}, signal.Ignored)
@@ -58,8 +61,8 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 
 	for {
 		select {
-		case err := <-exited:
-			return p.status(err)
+		case e := <-exited:
+			return p.status(e.err)
 		case s := <-signals:
 			p.forward(s)
 		case <-claimCtx.Done():
@@ -71,17 +74,17 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 
 // start starts the command from an OS thread that lives until the command exits, because Linux sends
 // the parent-death signal when the creating thread exits.
-func (p *supervisor) start() (exited <-chan error, err error) {
+func (p *supervisor) start() (exited <-chan waitResult, err error) {
 	p.cmd.SysProcAttr = childProcAttr(p.ownGroup)
 	started := make(chan error)
-	done := make(chan error, 1)
+	done := make(chan waitResult, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := p.cmd.Start()
 		started <- err
 		if err == nil {
-			done <- p.cmd.Wait()
+			done <- waitResult{p.cmd.Wait()}
 		}
 	}()
 	return done, <-started
@@ -114,12 +117,13 @@ func (p *supervisor) kill(sig syscall.Signal) {
 
 // terminate sends SIGTERM and, after the grace period, SIGKILL. It also kills any processes left in
 // the command's group. Incoming signals are discarded while it waits.
-func (p *supervisor) terminate(exited <-chan error, signals <-chan os.Signal) {
+func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signal) {
 	p.log.Error().Stringer("grace", p.grace).Msg("claim lost; sending SIGTERM to the command")
 	p.kill(syscall.SIGTERM)
 	p.kill(syscall.SIGCONT)
 
-	graceOver := time.After(p.grace)
+	graceTimer := time.NewTimer(p.grace)
+	defer graceTimer.Stop()
 	for {
 		select {
 		case <-exited:
@@ -129,7 +133,7 @@ func (p *supervisor) terminate(exited <-chan error, signals <-chan os.Signal) {
 			}
 			return
 		case <-signals:
-		case <-graceOver:
+		case <-graceTimer.C:
 			p.log.Error().Msg("grace period expired; sending SIGKILL to the command")
 			p.kill(syscall.SIGKILL)
 			<-exited
