@@ -116,26 +116,25 @@ func (m *member) checkSettings(ctx context.Context, peers int) ([]Finding, error
 // checkInheritedSettings finds server, database and role settings that the apply workers inherit
 // and that would prevent them from responding.
 func (m *member) checkInheritedSettings(ctx context.Context) ([]Finding, error) {
-	const query = `SELECT coalesce(r.rolname, ''), quote_ident(current_database()), 'RESET ' || split_part(s.line, '=', 1), s.line
+	const query = `SELECT CASE WHEN d.setdatabase = 0 THEN 'ROLE ' || coalesce(quote_ident(r.rolname), 'ALL')
+            WHEN d.setrole = 0 THEN format('DATABASE %I', current_database())
+            ELSE format('ROLE %I IN DATABASE %I', r.rolname, current_database()) END,
+       'RESET ' || split_part(s.line, '=', 1), s.line
   FROM pg_db_role_setting d CROSS JOIN LATERAL unnest(d.setconfig) AS s (line) LEFT JOIN pg_roles r ON r.oid = d.setrole
  WHERE (d.setdatabase = 0 OR d.setdatabase = (SELECT oid FROM pg_database WHERE datname = current_database()))
    AND (r.rolname IS NULL OR r.rolname = current_user OR r.rolname = 'bakery_owner')
    AND ((s.line LIKE 'default_transaction_isolation=%' AND s.line <> 'default_transaction_isolation=read committed')
      OR s.line IN ('default_transaction_read_only=on', 'default_transaction_read_only=true', 'session_replication_role=replica'))
-UNION ALL SELECT '', quote_ident(current_database()), format('SET %s TO %L', name, boot_val), name || '=' || setting FROM pg_settings
+UNION ALL SELECT format('DATABASE %I', current_database()), format('SET %s TO %L', name, boot_val), name || '=' || setting FROM pg_settings
  WHERE name IN ('default_transaction_isolation', 'default_transaction_read_only') AND setting <> boot_val AND source IN ('configuration file', 'command line')`
 	rows, _ := m.conn.Query(ctx, query) // ForEachRow returns the error.
 
 	var findings []Finding
-	var role, db, fix, line string
-	_, err := pgx.ForEachRow(rows, []any{&role, &db, &fix, &line}, func() error {
-		where := "DATABASE " + db
-		if role != "" {
-			where = fmt.Sprintf("ROLE %q", role)
-		}
+	var scope, fix, line string
+	_, err := pgx.ForEachRow(rows, []any{&scope, &fix, &line}, func() error {
 		findings = append(findings, Finding{Severity: Error, Code: "setting_leaks", Node: m.Name,
 			Text:   line + " is inherited by the apply workers and prevents them from responding",
-			Remedy: fmt.Sprintf("ALTER %s %s;", where, fix)})
+			Remedy: fmt.Sprintf("ALTER %s %s;", scope, fix)})
 		return nil
 	})
 	if err != nil {

@@ -3,6 +3,7 @@ package bakery_test
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
@@ -334,6 +335,20 @@ func TestInstall_RequiresReadCommitted(t *testing.T) {
 	db.Exec(t, "ALTER DATABASE "+db.Name+" SET default_transaction_isolation TO 'read committed'")
 	_, err = bakery.Install(t.Context(), bakery.Plan{Nodes: []bakery.Node{{Name: "a", DSN: db.DSN}}})
 	require.NoError(t, err)
+}
+
+func TestInstall_RemedyRemovesInheritedSetting(t *testing.T) {
+	db := testenv.NewPostgres(t, testenv.PostgresOptions{}).Database(t)
+	plan := bakery.Plan{Nodes: []bakery.Node{{Name: "a", DSN: db.DSN}}}
+	for _, scope := range []string{"ROLE CURRENT_USER", "ROLE CURRENT_USER IN DATABASE " + db.Name, "ROLE ALL", "DATABASE " + db.Name} {
+		db.Exec(t, "ALTER "+scope+" SET default_transaction_isolation = serializable")
+		_, err := bakery.Install(t.Context(), plan)
+		require.Error(t, err, scope)
+
+		db.Exec(t, regexp.MustCompile(`ALTER [^;]+;`).FindString(err.Error()))
+		_, err = bakery.Install(t.Context(), plan)
+		require.NoError(t, err, scope)
+	}
 }
 
 func TestInstall_ReportsOmittedMember(t *testing.T) {
