@@ -95,7 +95,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || rep.Code == result.TableDropped {
 			break
 		}
-		if store.IsStoreWideError(err) {
+		if store.IsStoreWideError(err) && !store.IsFull(err) { // The later steps free space.
 			out.Reason = report.StepsNotStarted(out, errors.New("the object store failed"))
 			break
 		}

@@ -49,7 +49,7 @@ func (f *FS) Copy(c Copy) error {
 	if f.prefixOf(c.From) == f.prefixOf(c.To) {
 		// A bucket policy or a remote signer may permit reads and writes, but no server-side copies.
 		err := b.Copy(f.ctx, c)
-		isDenied := IsUnsigned(err) || HTTPStatus(err) == http.StatusForbidden && !errors.Is(err, ErrArchived)
+		isDenied := IsUnsigned(err) || HTTPStatus(err) == http.StatusForbidden && !errors.Is(err, ErrArchived) && !IsFull(err)
 		if !isDenied && !errors.Is(err, ErrNotCopied) {
 			return PathError("copy", c.From, err)
 		}

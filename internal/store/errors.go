@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"syscall"
 
 	"compactor/internal/redact"
 )
@@ -83,6 +84,14 @@ var ErrObjectReplaced = &Error{Kind: fs.ErrInvalid, Err: errors.New("the object 
 
 // ErrArchived means that an object can be deleted, but neither read nor copied.
 var ErrArchived = errors.New("the object is in an archive storage class, and must be retrieved before it can be read")
+
+// ErrFull means that an object store has rejected a write for lack of space or quota. Use IsFull to test for it.
+var ErrFull = errors.New("the object store is full")
+
+// IsFull reports whether a write failed for lack of space or quota. Reads and deletes still work then.
+func IsFull(err error) bool {
+	return errors.Is(err, ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
 // SignError means that a catalog did not sign a request.
 type SignError struct {

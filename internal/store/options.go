@@ -34,8 +34,8 @@ type S3Options struct {
 	Interop bool
 	// MaxAttempts is the maximum number of attempts per request; 0 means 6.
 	MaxAttempts int
-	// StallTimeout is how long a connection may make no progress before it fails; 0 means one minute.
-	// An attempt that can be retried is abandoned sooner.
+	// StallTimeout is how long a request may make no progress before it fails; 0 means one minute.
+	// An attempt that can be retried is abandoned sooner, and a large server-side copy later.
 	StallTimeout time.Duration
 }
 

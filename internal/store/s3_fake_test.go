@@ -12,6 +12,7 @@ import (
 
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
+	"compactor/internal/store/transport"
 )
 
 // newFakeS3 returns a file system whose S3 requests are served by handler.
@@ -47,6 +48,47 @@ func TestS3_InteropSigning(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, signed, strings.Contains(auth, "accept-encoding"), "interop %v: %s", interop, auth)
 		require.NotEmpty(t, encoding, "the header is still sent")
+	}
+}
+
+func TestS3Copy_OutlastsStallTimeoutOnlyIfLarge(t *testing.T) {
+	const stallTimeout = 50 * time.Millisecond
+	largeArrived, smallStalled := make(chan struct{}), make(chan struct{})
+	f := newFakeS3(t, store.Options{S3: store.S3Options{StallTimeout: stallTimeout, MaxAttempts: 1}}, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/large") {
+			close(largeArrived)
+		}
+		<-smallStalled
+		_, _ = w.Write([]byte(`<CopyObjectResult><ETag>"e"</ETag></CopyObjectResult>`))
+	})
+
+	large := make(chan error)
+	go func() { large <- f.Copy(store.Copy{From: "s3://b/k", Size: 512 << 20, To: "s3://b/large"}) }()
+	<-largeArrived
+	err := f.Copy(store.Copy{From: "s3://b/k", To: "s3://b/empty"})
+	close(smallStalled)
+	require.NoError(t, <-large)
+	require.ErrorIs(t, err, transport.ErrStalled)
+}
+
+func TestS3Copy_RecognizesFullStore(t *testing.T) {
+	for _, c := range []struct {
+		status int
+		code   string
+		isFull bool
+	}{
+		{http.StatusInsufficientStorage, "XMinioStorageFull", true},
+		{http.StatusBadRequest, "XMinioAdminBucketQuotaExceeded", true},
+		{http.StatusForbidden, "QuotaExceeded", true},
+		{http.StatusForbidden, "AccessDenied", false},
+		{http.StatusInternalServerError, "InternalError", false},
+	} {
+		f := newFakeS3(t, store.Options{S3: store.S3Options{MaxAttempts: 1}}, func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "<Error><Code>"+c.code+"</Code></Error>", c.status)
+		})
+		err := f.Copy(store.Copy{From: "s3://b/k", Size: 1, To: "s3://b/copy"})
+		require.Error(t, err)
+		require.Equal(t, c.isFull, store.IsFull(err), err)
 	}
 }
 

@@ -34,6 +34,8 @@ func TranslateError(err error) error {
 		return &store.Error{Kind: fs.ErrNotExist, Err: err}
 	case "InvalidObjectState", "ObjectNotInActiveTierError", "BlobArchived", "BlobBeingRehydrated":
 		return &store.Error{Kind: store.ErrArchived, Err: err}
+	case "QuotaExceeded", "XMinioAdminBucketQuotaExceeded": // The first is Ceph's.
+		return &store.Error{Kind: store.ErrFull, Err: err}
 	case "NoSuchBucket", "ContainerNotFound":
 		return &store.Error{Err: err, Advice: "check the bucket's name and the endpoint"}
 	case "AccessDenied", "Forbidden", "AllAccessDisabled":
@@ -49,6 +51,8 @@ func TranslateError(err error) error {
 	switch store.HTTPStatus(err) {
 	case http.StatusNotFound:
 		return &store.Error{Kind: fs.ErrNotExist, Err: err}
+	case http.StatusInsufficientStorage:
+		return &store.Error{Kind: store.ErrFull, Err: err}
 	case http.StatusUnauthorized: // Google Cloud Storage returns this for an expired token.
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
 	case http.StatusForbidden:

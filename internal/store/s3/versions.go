@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/store"
 	"compactor/internal/store/remote"
+	"compactor/internal/store/transport"
 )
 
 // maxListedVersions limits a listing. The newest versions of the exact key come first.
@@ -111,7 +112,7 @@ func (b *Backend) Copy(ctx context.Context, c store.Copy) error {
 		in.IfNoneMatch = new("*")
 	}
 
-	out, err := b.client.api.CopyObject(ctx, in)
+	out, err := b.client.api.CopyObject(transport.WithCopySize(ctx, c.Size), in)
 	switch {
 	case store.HTTPStatus(err) == http.StatusPreconditionFailed:
 		return &store.Error{Kind: fs.ErrExist, Err: err}

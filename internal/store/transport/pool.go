@@ -35,8 +35,7 @@ type Pool struct {
 	stallWarning, throttleWarning requestWarning
 }
 
-// NewPool returns a Pool for options that have their defaults. A connection fails if it makes no progress for
-// the stall timeout, so that a download or upload cannot block forever.
+// NewPool returns a Pool for options that have their defaults.
 func NewPool(o store.Options) (*Pool, error) {
 	transport, err := New(o.S3.CACert)
 	if err != nil {
@@ -53,7 +52,7 @@ func NewPool(o store.Options) (*Pool, error) {
 		if o.OnTraffic != nil {
 			conn = meteredConn{Conn: conn, onTraffic: o.OnTraffic}
 		}
-		return throttle(&stallConn{Conn: conn, timeout: o.S3.StallTimeout}, bandwidth), nil
+		return throttle(conn, bandwidth), nil
 	}
 	transport.DisableCompression = true // The objects are compressed already.
 
@@ -63,8 +62,8 @@ func NewPool(o store.Options) (*Pool, error) {
 	}, nil
 }
 
-// HTTP returns a client for p's connections, without the limits on requests. If proxy is nil, the environment
-// selects the proxy.
+// HTTP returns a client for p's connections, without the limits on requests and without a timeout. If proxy is
+// nil, the environment selects the proxy.
 func (p *Pool) HTTP(proxy *url.URL) *http.Client {
 	connections := p.direct
 	if proxy != nil {
@@ -111,27 +110,6 @@ func New(caCert string) (*http.Transport, error) {
 		TLSClientConfig: conf, TLSHandshakeTimeout: connectTimeout,
 		MaxIdleConns: 2 * maxIdlePerHost, MaxIdleConnsPerHost: maxIdlePerHost, IdleConnTimeout: 50 * time.Second,
 	}, nil
-}
-
-// stallConn extends its deadline before every read and write. A write also extends the read
-// deadline, because a read may have been pending since the connection became idle.
-type stallConn struct {
-	net.Conn
-	timeout time.Duration
-}
-
-func (c *stallConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.timeout)); err != nil {
-		return 0, err //nolint:wrapcheck // A wrapper passes errors through.
-	}
-	return c.Conn.Read(p) //nolint:wrapcheck // A wrapper passes errors through.
-}
-
-func (c *stallConn) Write(p []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
-		return 0, err //nolint:wrapcheck // A wrapper passes errors through.
-	}
-	return c.Conn.Write(p) //nolint:wrapcheck // A wrapper passes errors through.
 }
 
 // meteredConn reports the bytes that it transfers.

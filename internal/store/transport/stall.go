@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptrace"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +32,9 @@ const (
 	// An upload shows no progress while the socket's buffer drains.
 	socketBufferBytes   = 4 << 20
 	drainBytesPerSecond = 512 << 10
+
+	// copyBytesPerSecond is the total rate of server-side copies below which they count as stalled.
+	copyBytesPerSecond = 4 << 20
 )
 
 // ErrStalled means that an attempt was abandoned.
@@ -45,6 +50,7 @@ type stallPolicy struct {
 
 	downloadLatency movingAverage // time until a download starts
 	uploadLatency   movingAverage // time until an upload is confirmed
+	copyingBytes    atomic.Int64  // of the copies in flight; see WithCopySize
 }
 
 func newStallPolicy(o store.Options) *stallPolicy {
@@ -57,7 +63,7 @@ func newStallPolicy(o store.Options) *stallPolicy {
 }
 
 func transferTime(bytes, perSecond int64) time.Duration {
-	return time.Duration(bytes * int64(time.Second) / perSecond)
+	return time.Duration(float64(bytes) * float64(time.Second) / float64(perSecond))
 }
 
 // movingAverage is an average of recent durations. Losing a concurrent sample is harmless.
@@ -106,26 +112,51 @@ func (p *stallPolicy) timeout(req *http.Request, history *retryHistory) time.Dur
 	return min(timeout, p.longest)
 }
 
+type copySizeKey struct{}
+
+// WithCopySize returns the context for a request that copies the given number of bytes on the server. Such a request
+// shows no progress until it ends, and concurrent copies share the server's disks. It is therefore
+// given the time to copy all bytes in flight.
+func WithCopySize(ctx context.Context, bytes int64) context.Context {
+	return context.WithValue(ctx, copySizeKey{}, bytes)
+}
+
 // watchdog cancels an attempt that makes no progress.
 type watchdog struct {
 	timeout time.Duration
 	timer   *time.Timer
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+
+	policy   *stallPolicy
+	copySize int64 // see WithCopySize
 }
 
 // watch returns a copy of req that is canceled if it stalls. The timeout starts once there is a
 // connection, because dialing and fetching a token have their own timeouts and better errors.
-func watch(caller context.Context, req *http.Request, timeout time.Duration) (*http.Request, *watchdog) {
-	w := &watchdog{timeout: timeout}
+func (p *stallPolicy) watch(caller context.Context, req *http.Request, timeout time.Duration) (*http.Request, *watchdog) {
+	w := &watchdog{timeout: timeout, policy: p}
 	w.ctx, w.cancel = context.WithCancelCause(req.Context())
-	w.timer = time.AfterFunc(timeout, func() {
-		// Only a PublishRequest outlives its caller's context, and it keeps its whole grace period.
-		if caller.Err() == nil {
-			w.cancel(fmt.Errorf("%w for %s", ErrStalled, timeout.Round(time.Millisecond)))
+	w.copySize, _ = caller.Value(copySizeKey{}).(int64)
+	p.copyingBytes.Add(w.copySize)
+
+	// The bytes in flight are read when the timeout first ends, because the first of several copies starts alone.
+	started := time.Now()
+	limit := sync.OnceValue(func() time.Duration {
+		if w.copySize == 0 {
+			return timeout
+		}
+		return timeout + transferTime(p.copyingBytes.Load(), copyBytesPerSecond)
+	})
+	w.timer = time.AfterFunc(math.MaxInt64, func() {
+		switch remaining := limit() - time.Since(started); {
+		case w.ctx.Err() != nil:
+		case remaining > 0:
+			w.timer.Reset(remaining)
+		case caller.Err() == nil: // Only a PublishRequest outlives its caller's context, and it keeps its whole grace period.
+			w.cancel(fmt.Errorf("%w for %s", ErrStalled, limit().Round(time.Millisecond)))
 		}
 	})
-	w.timer.Stop()
 
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { w.extend() }}
 	req = req.WithContext(httptrace.WithClientTrace(w.ctx, trace)) //nolint:contextcheck // It derives from the request's context.
@@ -137,10 +168,11 @@ func watch(caller context.Context, req *http.Request, timeout time.Duration) (*h
 
 func (w *watchdog) extend() { w.timer.Reset(w.timeout) }
 
-// stop ends the attempt and reports whether it had stalled.
+// stop ends the attempt and reports whether it had stalled. It must be called once.
 func (w *watchdog) stop() (stalled bool) {
 	w.timer.Stop()
 	w.cancel(nil)
+	w.policy.copyingBytes.Add(-w.copySize)
 	return errors.Is(context.Cause(w.ctx), ErrStalled)
 }
 

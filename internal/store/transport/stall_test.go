@@ -16,7 +16,7 @@ import (
 
 func TestWatchdog_CancelsOnlyWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 5<<10)))}, 2*time.Second)
+		req, w := new(stallPolicy).watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 5<<10)))}, 2*time.Second)
 		for range 5 {
 			_, err := req.Body.Read(make([]byte, 1<<10))
 			require.NoError(t, err)
@@ -32,7 +32,7 @@ func TestWatchdog_CancelsOnlyWithoutProgress(t *testing.T) {
 func TestWatchdog_NegligibleProgressIsStall(t *testing.T) {
 	for bytesPerSecond, stalls := range map[int]bool{1: true, 100: true, 600: false} {
 		synctest.Test(t, func(t *testing.T) {
-			req, w := watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 1<<20)))}, time.Minute)
+			req, w := new(stallPolicy).watch(t.Context(), &http.Request{Body: io.NopCloser(strings.NewReader(strings.Repeat("x", 1<<20)))}, time.Minute)
 			w.extend()
 			for range 300 {
 				_, err := req.Body.Read(make([]byte, bytesPerSecond))
@@ -42,6 +42,33 @@ func TestWatchdog_NegligibleProgressIsStall(t *testing.T) {
 			require.Equal(t, stalls, w.stop(), "%d bytes per second", bytesPerSecond)
 		})
 	}
+}
+
+func TestWatchdog_CopyWaitsForAllBytesInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 10 * time.Second
+		var p stallPolicy
+		start := func(copySize int64) *watchdog {
+			_, w := p.watch(WithCopySize(t.Context(), copySize), &http.Request{}, timeout)
+			w.extend()
+			return w
+		}
+		started := time.Now()
+		requireStall := func(w *watchdog, after time.Duration) {
+			<-w.ctx.Done()
+			require.True(t, w.stop())
+			require.Equal(t, after, time.Since(started)) // The time is virtual.
+		}
+
+		first, others, upload := start(512<<20), start(63*512<<20), start(0)
+		requireStall(upload, timeout)
+		first.extend() // Amazon S3 sends the response's header early.
+		requireStall(first, timeout+64*128*time.Second)
+		others.stop()
+
+		started = time.Now()
+		requireStall(start(4<<20), timeout+time.Second)
+	})
 }
 
 func TestStallPolicy_Timeout(t *testing.T) {
