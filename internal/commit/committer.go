@@ -83,6 +83,7 @@ type Committer struct {
 	retries        retryBudget
 	countedRounds  int   // toward Config.MaxRounds
 	isFollowing    bool  // see followWriters
+	allowsOvertime bool  // see AllowOvertime
 	isOvertime     bool  // see IsOvertime
 	skipStatistics bool  // see StopInheritingStatistics
 	conclusion     error // see ConcludeWithError

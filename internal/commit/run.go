@@ -14,22 +14,23 @@ import (
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous, ErrIntegrity, ErrSkipped or, if
 // other writers keep the step from committing, ErrPartial.
 func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
-	for wasRequeued := false; c.cfg.MaxRounds == 0 || c.countedRounds < c.cfg.MaxRounds; {
+	c.allowsOvertime = false
+	for c.cfg.MaxRounds == 0 || c.countedRounds < c.cfg.MaxRounds {
 		if pending, err := work.Pending(ctx); err != nil || !pending {
 			return err
 		}
 
 		n := c.nextRound()
-		if err := c.beforeRound(ctx); err != nil {
-			// The next run would not know why the last round was discarded, and would lose the same work again.
-			if !wasRequeued || c.isOvertime || ctx.Err() != nil {
+		if err := c.CheckTime(ctx); err != nil {
+			if !c.allowsOvertime || c.isOvertime || ctx.Err() != nil {
 				return fmt.Errorf("before round %d: %w", n, err)
 			}
 			c.isOvertime = true
 		}
 
 		err := c.newRound().execute(ctx, scope, work.Prepare)
-		wasRequeued = errors.Is(err, ErrRequeued)
+		// The next run would not know why this round was discarded, and would lose the same work again.
+		c.allowsOvertime = errors.Is(err, ErrRequeued)
 		if err := c.afterRound(ctx, n, err); err != nil {
 			return fmt.Errorf("round %d: %w", n, err)
 		}
@@ -49,13 +50,18 @@ func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(conte
 	}
 }
 
-// IsOvertime reports whether Config.BeforeRound has ended the step, which has one more round for requeued work.
+// AllowOvertime lets the next round start even if Config.BeforeRound ends the step, at most once in a step. Work.Pending
+// calls it after costly preparations that would otherwise be lost.
+func (c *Committer) AllowOvertime() { c.allowsOvertime = true }
+
+// IsOvertime reports whether Config.BeforeRound has ended the step, which has one more round for requeued or prepared work.
 func (c *Committer) IsOvertime() bool { return c.isOvertime }
 
 // nextRound returns the number of the next round. Only rounds that acquire the claim count.
 func (c *Committer) nextRound() int { return len(c.Result.Rounds) + 1 }
 
-func (c *Committer) beforeRound(ctx context.Context) error {
+// CheckTime returns an error if ctx is done or Config.BeforeRound ends the step.
+func (c *Committer) CheckTime(ctx context.Context) error {
 	if ctx.Err() != nil || c.cfg.BeforeRound == nil {
 		return context.Cause(ctx)
 	}
