@@ -62,6 +62,25 @@ func TestRemoteSigning_ExpireWorksWithoutListing(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 }
 
+func TestRemoteSigning_ExplicitTrashFails(t *testing.T) {
+	t.Parallel()
+	f := newRemoteSigningFixture(t)
+	objects := f.objects()
+
+	for _, flag := range []string{"--dry-run", "--quiet"} {
+		r := f.runOnTable("expire", "--older-than", "0s", "--use-trash", flag)
+		require.Equal(t, 3, r.code, r.stdout+r.stderr)
+		require.Contains(t, r.stdout+r.stderr, "--use-trash=false")
+		require.Equal(t, objects, f.objects())
+	}
+
+	f.env["COMPACTOR_DEFAULTS_EXPIRE_USE_TRASH"] = "true"
+	f.env["COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN"] = "0s"
+	r := f.runOnTable("run", "--expire")
+	require.Equal(t, 3, r.code, r.stdout+r.stderr)
+	require.Subset(t, f.objects(), objects)
+}
+
 func TestRemoteSigning_OrphansAndDoctorExplainListing(t *testing.T) {
 	t.Parallel()
 	f := newRemoteSigningFixture(t)

@@ -305,7 +305,7 @@ func expireKeys() []*key {
 			def: "false"},
 		{name: "expire.keep_files", doc: "Expire metadata only and leave the files to a later orphan removal.",
 			def: "false"},
-		{name: "expire.use_trash", doc: "Move the files of expired snapshots to the trash for orphans.grace_period, instead of deleting them at once.",
+		{name: "expire.use_trash", doc: "Move the files of expired snapshots to the trash for orphans.grace_period, instead of deleting them at once. Where no trash is possible, the default deletes them, and an explicit true fails.",
 			def: "true"},
 		{name: "expire.locations", doc: "Locations outside the table's directory, such as \"s3://landing/orders, s3://old/orders\", in which its files may be deleted and restored. Orphan removal searches them only where they include the table's location.",
 			defDoc: "external files are kept and reported", operatorOnly: true, validate: func(raw string) error { _, err := ParseLocations(raw); return err }},

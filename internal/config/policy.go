@@ -43,6 +43,12 @@ func (c *Config) PolicyFor(table string, props map[string]string) Policy {
 	return p
 }
 
+// IsSet reports whether a key of a table's policy, such as "expire.use_trash", has another source than its built-in default.
+func (c *Config) IsSet(table string, props map[string]string, key string) bool {
+	_, origins, _ := c.resolve(table, props)
+	return origins[key].Kind != FromDefault
+}
+
 // CheckTable validates a table's properties and the resulting policy. The error is a Violations. A
 // step must not run after an error, because the invalid property may have been meant to retain data.
 //

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -24,8 +25,11 @@ import (
 type CleanupOptions struct {
 	DeleteOptions
 
-	// SkipTrash deletes the files at once, whatever the GracePeriod.
-	SkipTrash bool
+	// UseTrash is the operator's explicit choice, which overrides the GracePeriod of this run and of the runs that it
+	// resumes. If it is true, a file that the trash cannot hold is kept. If it is nil, that file is deleted at once.
+	UseTrash *bool
+	// IsOutOfTime, if not nil, reports whether the files that are not in the trash yet must wait for the next run.
+	IsOutOfTime func() bool
 	// Batch is the number of manifest entries that one pass examines. Zero means one million.
 	Batch int64
 	// DryRun is true if the result of Predict is reported, which justifies further requests.
@@ -35,7 +39,7 @@ type CleanupOptions struct {
 // Cleanup deletes the files that compactor's own expirations have made unreachable, and no others. A step calls:
 //
 //  1. Resume and Validate, for the pending deletes that earlier runs have recorded and not finished.
-//  2. CheckOwnership and Predict, before anything changes.
+//  2. CheckOwnership, Predict and CheckTrash, before anything changes.
 //  3. Record before the commit, and Confirm or Abandon after it.
 //  4. Sweep.
 //  5. Close.
@@ -65,8 +69,11 @@ type Cleanup struct {
 
 // NewCleanup returns a Cleanup for the table that owner checks.
 func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) *Cleanup {
-	if o.SkipTrash {
+	switch {
+	case o.skipsTrash():
 		o.GracePeriod = 0
+	case o.requiresTrash():
+		o.GracePeriod = cmp.Or(o.GracePeriod, trash.DefaultGracePeriod)
 	}
 	return &Cleanup{owner: owner, opts: o, log: log, outside: map[string]bool{}}
 }
@@ -251,7 +258,7 @@ func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
 	}
 }
 
-// Sweep deletes the files of the Unfinished snapshots. Running out of budget is not an error. It returns the counts
+// Sweep deletes the files of the Unfinished snapshots. Running out of budget or time is not an error. It returns the counts
 // of all sweeps so far, also with an error. It needs no claim, because later commits build only on retained snapshots.
 func (c *Cleanup) Sweep(ctx context.Context) (result.FileSweep, error) {
 	err := c.sweep(ctx)

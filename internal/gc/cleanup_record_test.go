@@ -96,7 +96,8 @@ func TestCleanup_ResumesBeyondTheMetadataLog(t *testing.T) {
 		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1", "n": strconv.Itoa(i)}))
 	}
 
-	require.Equal(t, 3, mustExpire(f, maintenance.ExpireOptions{UseTrash: new(false)}).Expire.Resumed)
+	f.Settings["defaults.orphans.grace_period"] = "0"
+	require.Equal(t, 3, mustExpire(f, maintenance.ExpireOptions{}).Expire.Resumed)
 	require.ElementsMatch(t, append(f.ReachableFiles(), f.TrashFiles()...), f.Files())
 	require.Len(t, f.Files(), len(before), "the first run asked for the trash")
 }

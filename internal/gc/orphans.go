@@ -81,15 +81,15 @@ type Orphans struct {
 	history     refHistory
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
 
-	orphans   *fileQueue          // not yet deleted, apart from batch
+	orphans   *fileQueue          // not yet deleted, apart from batch and unstaged
 	batch     []result.OrphanFile // the next files to delete
 	batchSize int                 // how many of them one request deletes
 	planned   int
 
-	trash      *trash.Trash
-	archived   int                 // orphans that cannot be copied to the trash until they are retrieved
-	spared     []result.OrphanFile // referenced since planning
-	overBudget int                 // orphans that were taken from the queue, but not copied to the trash
+	trash    *trash.Trash
+	archived int                 // orphans that cannot be copied to the trash until they are retrieved
+	spared   []result.OrphanFile // referenced since planning
+	unstaged []result.OrphanFile // orphans that were taken from the queue, but not copied to the trash
 
 	unanswered []result.OrphanFile // whose delete was canceled, but can still be executed
 	recheckErr error
@@ -123,7 +123,7 @@ func (s *Orphans) Notes() []string {
 func (s *Orphans) isEstimate() bool { return s.opts.DryRun && s.opts.MetadataOnly }
 
 // Remaining returns the number of orphans that are not yet deleted.
-func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count + s.overBudget }
+func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count + len(s.unstaged) }
 
 // List adds the first planned deletes to the report, and logs the others.
 func (s *Orphans) List() {

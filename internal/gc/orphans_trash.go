@@ -10,13 +10,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
-)
-
-// Limits on the files that are copied to the trash before a round deletes them. They bound the work
-// that is wasted if the step ends first.
-const (
-	maxStagedFiles = 10 * fileBlockSize
-	maxStagedBytes = 64 << 30
+	"compactor/internal/trash"
 )
 
 // IsReady reports whether DeleteBatch has files to delete without another call to Stage.
@@ -24,55 +18,59 @@ func (s *Orphans) IsReady() bool {
 	return len(s.batch) > 0 || s.opts.GracePeriod == 0 && s.orphans.count > 0
 }
 
-// Stage copies the next orphans to the trash, unless some are ready. It needs no claim, so the time that
-// writers wait does not depend on the size of the files. It returns the files that could not be copied,
-// which are kept.
+// NeedsStaging reports whether orphans remain that Stage must copy before DeleteBatch can continue.
+func (s *Orphans) NeedsStaging() bool {
+	return !s.IsReady() && s.Remaining() > 0 && !s.opts.Budget.IsExhausted()
+}
+
+// Stage copies the next chunk of orphans to the trash. It needs no claim, so the time that writers wait does not depend
+// on the size of the files. It returns the files that could not be copied. They are kept even if the store is full,
+// because only their age suggests that they are dead.
 func (s *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ error) {
-	if s.IsReady() {
-		return nil, nil
+	for s.orphans.count > 0 && len(s.unstaged) < trash.MaxChunkFiles {
+		s.unstaged = append(s.unstaged, s.orphans.takeBlock()...)
+	}
+	affordable := s.opts.Budget.available(len(s.unstaged))
+	chunk := s.unstaged[:s.trash.ChunkLen(affordable, func(i int) int64 { return s.unstaged[i].Bytes })]
+	if len(chunk) == 0 {
+		return nil, nil // Another table has used the rest of the budget.
 	}
 
-	var bytes int64
-	for s.orphans.count > 0 && s.overBudget == 0 && len(s.batch) < maxStagedFiles && bytes < maxStagedBytes {
-		block := s.orphans.takeBlock()
-		affordable := max(0, s.opts.Budget.available(len(s.batch)+len(block))-len(s.batch))
-		block, s.overBudget = block[:affordable], len(block)-affordable
-		if len(block) == 0 {
-			continue
-		}
+	objects := make([]store.Object, len(chunk))
+	for i, o := range chunk {
+		objects[i] = store.Object{Path: o.Path, Size: o.Bytes}
+	}
+	causes, err := s.trash.Add(ctx, objects, s.opts.GracePeriod)
+	if err != nil {
+		return nil, s.stagingError(err)
+	}
+	s.unstaged = s.unstaged[len(chunk):]
 
-		objects := make([]store.Object, len(block))
-		for i, o := range block {
-			objects[i] = store.Object{Path: o.Path, Size: o.Bytes}
-			bytes += o.Bytes
-		}
-		causes, err := s.trash.Add(ctx, objects, s.opts.GracePeriod)
-		if err != nil {
-			s.overBudget += len(block)
-			return failures, outcome.WithClass(outcome.ErrPartial, nil, err)
-		}
-
-		for _, o := range block {
-			switch cause := causes[o.Path]; {
-			case cause == nil:
-				s.batch = append(s.batch, o)
-			case errors.Is(cause, store.ErrArchived): // The listing did not show it.
-				delete(causes, o.Path)
-				s.archived++
-				s.uncount(o)
-			default:
-				failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
-			}
-		}
-		s.rep.Failed += len(causes)
-
-		// If a whole block fails, the remaining blocks would probably fail too.
-		if len(causes) == len(block) && s.orphans.count > 0 {
-			return failures, fmt.Errorf("move orphans of %s: stopped because a whole batch of %d failed: %w", tablename.Of(s.tbl), len(block),
-				outcome.WithClass(outcome.ErrPartial, nil, failures[0].Err))
+	for _, o := range chunk {
+		switch cause := causes[o.Path]; {
+		case cause == nil:
+			s.batch = append(s.batch, o)
+		case ctx.Err() != nil:
+			s.unstaged = append(s.unstaged, o)
+		case errors.Is(cause, store.ErrArchived): // The listing did not show it.
+			s.archived++
+			s.uncount(o)
+		default:
+			failures = append(failures, store.DeleteFailure{Path: o.Path, Err: cause})
 		}
 	}
-	return failures, nil
+	s.rep.Failed += len(failures)
+
+	// If a whole chunk fails, the remaining chunks would probably fail too.
+	if len(failures) == len(chunk) {
+		return failures, s.stagingError(failures[0].Err)
+	}
+	return failures, context.Cause(ctx)
+}
+
+func (s *Orphans) stagingError(cause error) error {
+	return outcome.Mark(outcome.ErrPartial,
+		fmt.Errorf("move orphans of %s: %w; to delete them at once, set orphans.grace_period to 0", tablename.Of(s.tbl), cause))
 }
 
 // Close ends the deletes. It removes the copies of the files that stay in place because no request to delete them was sent.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -27,13 +28,8 @@ import (
 	"compactor/internal/trash"
 )
 
-const (
-	// maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
-	maxFailuresShown = 20
-	// deleteChunkSize is the number of deletes between cancellation checks and progress logs. The
-	// storage layer splits each chunk into requests.
-	deleteChunkSize = 4000
-)
+// maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
+const maxFailuresShown = 20
 
 // statChunkSize is the number of existence checks between comparisons with the budget.
 const statChunkSize = 512
@@ -44,9 +40,6 @@ const maxLookups = 10_000
 // defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
 // It limits a pass to about 100 MiB of memory.
 const defaultSweepBatch = 1_000_000
-
-// errDeletesFailed means that a stage of a sweep was incomplete.
-var errDeletesFailed = errors.New("some files could not be deleted")
 
 // sweep is the plan to delete the files that are reachable only from expired snapshots.
 //
@@ -120,7 +113,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	c.trash = cmp.Or(c.trash, trash.New(storage, current))
 	s := &sweep{
 		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
-		guests: newGuestFiles(c.guests), note: c.note, trash: c.trash,
+		guests: newGuestFiles(c.guests), note: c.note, trash: c.trash, gracePeriod: c.gracePeriod(),
 	}
 
 	var boundary []table.Snapshot
@@ -132,7 +125,6 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		s.isResumed = s.isResumed || r.isResumed
 		s.statistics = append(s.statistics, r.Statistics...)
 		s.recorded = append(s.recorded, r.Outside...)
-		s.gracePeriod = max(s.gracePeriod, r.GracePeriod, c.opts.GracePeriod)
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
 
@@ -156,7 +148,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	return s, err
 }
 
-// confirmTrash gives up the grace period if the job can never use the trash. Space must still be freed.
+// confirmTrash gives up the grace period if no trash is possible, unless the options require one.
 func (s *sweep) confirmTrash(ctx context.Context) error {
 	if s.gracePeriod == 0 || s.opts.isForbidden(s.storage) {
 		return nil
@@ -165,9 +157,17 @@ func (s *sweep) confirmTrash(ctx context.Context) error {
 	if !errors.Is(err, trash.ErrUnavailable) {
 		return err
 	}
-	s.gracePeriod = 0
-	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(err))
+	if s.opts.requiresTrash() {
+		return trashRequiredError(err)
+	}
+	s.giveUpTrash(err)
 	return nil
+}
+
+// giveUpTrash makes the rest of the sweep delete files at once, because space must still be freed.
+func (s *sweep) giveUpTrash(cause error) {
+	s.gracePeriod = 0
+	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(cause))
 }
 
 // execute deletes the files, or moves them to the trash if there is a grace period, and adds the counts to files. It
@@ -182,15 +182,20 @@ func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplet
 		return false, err
 	}
 
+	// Files that an earlier run has moved must not fill the chunks, or a run with a deadline might move no others.
+	s.lookups = maxLookups
+	if s.gracePeriod > 0 {
+		s.lookups = math.MaxInt
+	}
+
 	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same
 	// holds for a manifest list. Passes are independent of each other.
-	s.lookups = maxLookups
 	d := &deletion{sweep: s, files: files}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
 		case stageContent:
-			deleted := !d.overBudget && d.delete(ctx, b)
+			deleted := d.limit == 0 && d.delete(ctx, b)
 			passComplete = passComplete && deleted
 		case stageManifests:
 			deleted := passComplete && d.delete(ctx, b)
@@ -201,12 +206,8 @@ func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplet
 		}
 	})
 
-	if d.overBudget {
-		files.LeftCode = result.LeftForNextExpiration
-	}
-	if err == nil && d.hasFailed {
-		err = errDeletesFailed
-	}
+	files.LeftCode = d.limit
+	err = cmp.Or(err, d.failure)
 	return complete && passComplete && err == nil, err
 }
 
@@ -239,7 +240,10 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 // forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
 // planned and left. It lists up to maxOutside of the other files.
 func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
-	files.Trash.IsUsed = s.gracePeriod > 0
+	if s.gracePeriod > 0 && !files.Trash.IsUsed {
+		// An earlier sweep of this step may have deleted its files at once, which has made room for the trash.
+		files.Trash = result.Trash{IsUsed: true, Bypassed: files.Deleted, BypassedBytes: files.DeletedBytes}
+	}
 	counters := map[stage]*int{
 		stageContent: &files.ContentFiles, stageManifests: &files.Manifests, stageStatistics: &files.Statistics, stageManifestLists: &files.ManifestLists,
 	}
@@ -360,10 +364,10 @@ func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
 
 // deletion is the progress of sweep.execute.
 type deletion struct {
-	sweep      *sweep
-	files      *result.FileSweep
-	overBudget bool
-	hasFailed  bool
+	sweep   *sweep
+	files   *result.FileSweep
+	limit   result.LeftCode // the limit that was reached, or 0
+	failure error           // the first
 }
 
 // delete deletes files or moves them to the trash, and reports whether all of them are gone.
@@ -371,17 +375,29 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 	s, files := d.sweep, d.files
 	paths, complete := d.limitToBudget(ctx, b)
 
-	// Files are deleted only after their whole chunk is in the trash, so an interruption wastes that many copies.
-	weight := func(path string) int64 { return max(b.sizes[path], maxStagedBytes/deleteChunkSize) }
-	for chunk := range manifest.BatchesBySize(paths, maxStagedBytes, weight) {
+	for remaining := paths; len(remaining) > 0; {
 		if ctx.Err() != nil {
 			return false
 		}
 
+		// The first chunk of a batch always starts, so that every run makes progress. Deletes without the trash ignore
+		// the deadline: they are fast, and the next run would repeat them.
+		n := min(len(remaining), trash.MaxChunkFiles)
+		if s.gracePeriod > 0 {
+			if len(remaining) < len(paths) && s.opts.IsOutOfTime != nil && s.opts.IsOutOfTime() {
+				d.limit = result.LeftAtDeadline
+				s.lookups = 0
+				return false
+			}
+			n = s.trash.ChunkLen(n, func(i int) int64 { return b.sizes[remaining[i]] })
+		}
+		chunk := remaining[:n]
+		remaining = remaining[n:]
+
 		// Tables share the budget, so it may have shrunk since limitToBudget.
 		granted := s.opts.Budget.Reserve(len(chunk))
 		if granted < len(chunk) {
-			d.overBudget = true
+			d.limit = result.LeftForNextExpiration
 			complete = false
 			chunk = chunk[:granted]
 			if granted == 0 {
@@ -395,11 +411,11 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		files.Left -= len(chunk)
 		for _, f := range failures {
 			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
-			files.Failed++
 			complete = false
-			d.hasFailed = true
-			if len(files.Failures) < maxFailuresShown {
-				files.Failures = append(files.Failures, f.Err.Error())
+			if ctx.Err() != nil {
+				files.Left++
+			} else {
+				d.fail(f.Err)
 			}
 		}
 
@@ -410,28 +426,55 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 	return complete
 }
 
+// fail counts and reports a file that remains because of err.
+func (d *deletion) fail(err error) {
+	d.files.Failed++
+	if len(d.files.Failures) < maxFailuresShown {
+		d.files.Failures = append(d.files.Failures, err.Error())
+	}
+	if d.failure == nil {
+		// Only the message is kept, because the error of one file must not end the table's other steps.
+		d.failure = errors.New("some files could not be deleted, starting with: " + outcome.OneLine(err))
+	}
+}
+
 // dispose moves files to the trash or deletes them, and returns the files that remain.
 func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
 	s, rep := d.sweep, &d.files.Trash
-	if s.gracePeriod == 0 {
+	if !rep.IsUsed {
 		return s.storage.TryDelete(ctx, paths)
+	}
+	if s.gracePeriod == 0 {
+		return d.bypassTrash(ctx, paths, sizes)
 	}
 
 	var uncopyable []string
 	for _, f := range s.trash.Move(ctx, paths, s.gracePeriod) {
-		if errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores) {
-			uncopyable = append(uncopyable, f.Path)
-		} else {
+		isFull := store.IsFull(f.Err)
+		switch isUncopyable := isFull || errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores); {
+		case !isUncopyable:
 			failures = append(failures, f)
+		case s.opts.requiresTrash():
+			failures = append(failures, store.DeleteFailure{Path: f.Path, Err: trashRequiredError(f.Err)})
+		default:
+			uncopyable = append(uncopyable, f.Path)
+			if isFull {
+				s.giveUpTrash(store.ErrFull)
+			}
 		}
 	}
 	rep.Run = s.trash.Run()
 	rep.Due = s.trash.Due()
+	return append(failures, d.bypassTrash(ctx, uncopyable, sizes)...)
+}
 
-	rep.Bypassed += len(uncopyable)
-	rep.BypassedBytes += sizes.sum(uncopyable)
-	for _, f := range s.storage.TryDelete(ctx, uncopyable) {
-		failures = append(failures, f)
+// bypassTrash deletes files at once in a step that also uses the trash, and returns the files that remain.
+func (d *deletion) bypassTrash(ctx context.Context, paths []string, sizes fileSizes) []store.DeleteFailure {
+	rep := &d.files.Trash
+	rep.Bypassed += len(paths)
+	rep.BypassedBytes += sizes.sum(paths)
+	failures := d.sweep.storage.TryDelete(ctx, paths)
+	for _, f := range failures {
 		rep.Bypassed--
 		rep.BypassedBytes -= sizes.sum([]string{f.Path})
 	}
@@ -451,9 +494,7 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 	for chunk := range slices.Chunk(paths, statChunkSize) {
 		found, err := filterExisting(ctx, d.sweep.storage, chunk)
 		if err != nil {
-			d.files.Failures = append(d.files.Failures, err.Error())
-			d.files.Failed++
-			d.hasFailed = true
+			d.fail(err)
 			return nil, false
 		}
 		missing := len(chunk) - len(found)
@@ -462,7 +503,7 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
 		selected = append(selected, found...)
 		if len(selected) > available {
-			d.overBudget = true
+			d.limit = result.LeftForNextExpiration
 			return selected[:available], false
 		}
 	}

@@ -45,6 +45,9 @@ func expireReason(s result.Step) string {
 		if files.LeftCode == result.LeftOnRequest {
 			return expired
 		}
+		if files.Deleted > 0 && files.Trash.Bypassed == files.Deleted {
+			files.Trash.IsUsed = false
+		}
 		reason := fmt.Sprintf("%s, %s %s", expired, textfmt.Count(files.Deleted, "unreachable file"), disposal(files.Trash, files.DeletedBytes))
 		if files.LeftCode != 0 {
 			reason += fmt.Sprintf(", %d left: %s", files.Left, leftReason(s))
@@ -82,6 +85,8 @@ func leftReason(s result.Step) string {
 			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true) and remove orphans"
 	case result.LeftForNextExpiration:
 		return fmt.Sprintf("--max-deletes %d was reached; the next expiration resumes the cleanup", s.Limits.Deletes)
+	case result.LeftAtDeadline:
+		return "--max-duration was reached; the next expiration resumes the cleanup"
 	case result.LeftForOrphanRemoval:
 		return "the cleanup could not be recorded under _compactor/, so the remaining files wait for orphan removal"
 	default:

@@ -17,7 +17,7 @@ func disposal(t result.Trash, bytes int64) string {
 		return "moved to the trash"
 	}
 	return "moved to the trash" + sizeClause(bytes) + " until " + t.Due.Format(time.DateOnly) +
-		countClause(", except for %s in an archive or another store, whose deletion cannot be undone", t.Bypassed, "file") + sizeClause(t.BypassedBytes)
+		countClause(", except for %s that it could not hold, whose deletion cannot be undone", t.Bypassed, "file") + sizeClause(t.BypassedBytes)
 }
 
 // plannedDisposal says what a dry run would do with dead files.

@@ -124,5 +124,6 @@ const (
 	LeftOnRequest         LeftCode = iota + 1 // the options keep all files
 	LeftDeletesDisabled                       // the catalog sends s3.delete-enabled=false
 	LeftForNextExpiration                     // the delete limit was reached
+	LeftAtDeadline                            // the time limit was reached
 	LeftForOrphanRemoval                      // the cleanup is unfinished, and could not be recorded
 )

@@ -121,6 +121,11 @@ func (t Target) ValidateProperties(section string) error {
 	return nil
 }
 
+// IsSet reports whether a key of the policy was set explicitly. See [config.Config.IsSet].
+func (t Target) IsSet(key string) bool {
+	return t.Runner.Config.IsSet(policyName(t.Table.Identifier()), t.Table.Properties(), key)
+}
+
 // ShortenedRetention returns a note for each setting of a step that retains less than the table's owner chose.
 func (t Target) ShortenedRetention(step string) []string {
 	return t.Runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)

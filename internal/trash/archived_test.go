@@ -37,7 +37,7 @@ func TestTrash_CannotHoldArchivedFiles(t *testing.T) {
 			})
 			rep, err := f.Apply(steptest.Tuned(maintenance.ExpireOptions{RetainLast: 1}, func(o *expire.Options) { o.Cleanup.GracePeriod = time.Hour }))
 			require.NoError(t, err)
-			require.Contains(t, rep.Reason, "except for 2 files in an archive or another store, whose deletion cannot be undone")
+			require.Contains(t, rep.Reason, "except for 2 files that it could not hold, whose deletion cannot be undone")
 
 			// Orphans are less certain to be dead, so they stay.
 			for range 2 {

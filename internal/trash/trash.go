@@ -95,13 +95,40 @@ func (t *Trash) copyPath(path string) string {
 // unknownSize is the size of a file that was not listed.
 const unknownSize = -1
 
-// Add makes files restorable, and leaves them in place. It returns the files that must not be deleted, by
-// path. A missing file is not among them. After an error, no file may be deleted. The first call
-// fixes the grace period of the run.
+// Limits on a chunk, which is the files that are added before any of them is deleted. They bound the extra space that
+// a move needs, and the time by which it can overrun a deadline. A larger file forms its own chunk.
+const (
+	MaxChunkFiles = 4000
+	maxChunkBytes = 2 << 30
+)
+
+// ChunkLen returns how many of the next n files form a chunk. size returns the size of file i in bytes.
+func (t *Trash) ChunkLen(n int, size func(i int) int64) int {
+	n = min(n, MaxChunkFiles)
+	var bytes int64
+	for i := range n {
+		if t.keepsVersion(size(i)) {
+			continue
+		}
+		if bytes += max(size(i), 0); bytes > maxChunkBytes {
+			return max(i, 1)
+		}
+	}
+	return n
+}
+
+// keepsVersion reports whether the bucket is known to keep a deleted file of the given size restorable without a copy.
+func (t *Trash) keepsVersion(size int64) bool {
+	return t.isVersioned && size <= store.MaxVersionCopySize
+}
+
+// Add makes a chunk of files restorable, and leaves them in place. It returns the files that must not be deleted, by
+// path. A missing file is not among them, but a file is if ctx ends before it is added. After an error, no file may be
+// deleted. The first call fixes the grace period of the run.
 func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.Duration) (map[string]error, error) {
 	if t.run == "" {
 		if err := t.Probe(ctx, false); err != nil {
-			return nil, fmt.Errorf("prepare the trash in %s: %w; to delete files at once, set orphans.grace_period to 0", t.Dir(), err)
+			return nil, fmt.Errorf("prepare the trash in %s: %w", t.Dir(), err)
 		}
 		t.run = newRunName(time.Now(), gracePeriod)
 		t.isVersioned = t.storage.WithContext(ctx).CanReadVersions(files[0].Path)
@@ -109,15 +136,15 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 
 	causes := make([]error, len(files))
 	versions := make([]*versionRecord, len(files))
-	err := parallel.ForEach(ctx, parallel.Requests, files, func(ctx context.Context, i int, o store.Object) error {
-		storage := t.storage.WithContext(ctx)
+	storage := t.storage.WithContext(ctx) // It fails every file that starts after ctx has ended.
+	err := parallel.ForEach(context.WithoutCancel(ctx), parallel.Requests, files, func(_ context.Context, i int, o store.Object) error {
 		versions[i], causes[i] = t.addFile(storage, o)
 		if errors.Is(causes[i], fs.ErrNotExist) {
 			if found, err := storage.Exists(o.Path); err == nil && !found {
 				causes[i] = nil
 			}
 		}
-		return context.Cause(ctx)
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("move files to the trash: %w", err)
@@ -135,7 +162,8 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 	return failures, t.writeRecords(ctx, list)
 }
 
-// Move adds files to the trash and deletes them. It returns the files that remain in place.
+// Move adds a chunk of files to the trash and deletes them. It returns the files that remain in place. If ctx ends, it
+// still deletes the files that it has added, so that the next run does not copy them again.
 func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Duration) (failures []store.DeleteFailure) {
 	objects := make([]store.Object, len(paths))
 	for i, p := range paths {
@@ -151,15 +179,21 @@ func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Durat
 			added = append(added, p)
 		}
 	}
-	return append(failures, t.storage.TryDelete(ctx, added)...)
+
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = store.CleanupContext(ctx)
+		defer cancel()
+	}
+	return append(failures, t.storage.WithContext(ctx).TryDelete(ctx, added)...)
 }
 
-// ErrUnavailable means that the store or the credentials never let this job use the trash.
+// ErrUnavailable means that the store or the credentials never let this job use the trash, or that the store is full.
 var ErrUnavailable = errors.New("no trash is possible")
 
 // Probe tests that the trash can be listed and, unless readOnly is true, written and emptied. Without a listing, files
 // could be neither restored nor purged. Without deletes, every run would copy the same files again. A lasting
-// rejection of the listing or the write wraps ErrUnavailable.
+// rejection of the listing or the write, and a lack of space, wrap ErrUnavailable.
 func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	storage := t.storage.WithContext(ctx)
 	probe := t.Dir() + "/probe"
@@ -171,7 +205,7 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	if err == nil && !readOnly {
 		err = storage.WriteFile(probe, nil)
 	}
-	if store.CannotList(err) && !store.IsMisconfigured(err) || errors.Is(err, syscall.ENOTDIR) {
+	if store.CannotList(err) && !store.IsMisconfigured(err) || errors.Is(err, syscall.ENOTDIR) || store.IsFull(err) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	if readOnly {
@@ -197,7 +231,7 @@ func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecor
 	if o.IsArchived {
 		return nil, store.ErrArchived // Its version could not be restored either.
 	}
-	if t.isVersioned && o.VersionID != "" && o.Size <= store.MaxVersionCopySize {
+	if t.keepsVersion(o.Size) && o.VersionID != "" {
 		return &versionRecord{Path: o.Path, VersionID: o.VersionID, Bytes: o.Size}, nil
 	}
 

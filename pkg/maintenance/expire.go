@@ -37,7 +37,7 @@ type ExpireOptions struct {
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool `key:"defaults.expire.keep_files"`
 	// UseTrash moves the files to the table's trash for the policy's orphans.grace_period, which is the default.
-	// new(false) deletes them at once.
+	// Where no trash is possible, the default deletes them at once, whereas new(true) fails. new(false) always deletes them at once.
 	UseTrash *bool `key:"defaults.expire.use_trash"`
 	// Locations are directories outside the table's own in which files of expired snapshots may be deleted.
 	Locations []string
@@ -142,7 +142,9 @@ func (op expireOp) options(t runner.Target) expire.Options {
 	o.Locations = op.Locations
 	o.CleanExpiredMetadata = p.CleanExpiredMetadata
 	o.Cleanup.DeleteOptions = deleteOptions(t)
-	o.Cleanup.SkipTrash = !p.UseTrash
+	if t.IsSet("expire.use_trash") {
+		o.Cleanup.UseTrash = &p.UseTrash
+	}
 	o.Cleanup.Batch = t.Memory / bytesPerCleanupCandidate
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly

@@ -57,6 +57,7 @@ type expiration struct {
 	rep       *result.Expire
 	cleanup   *gc.Cleanup
 	usage     manifestUsage
+	purged    result.Purge
 
 	checkedSequence int64 // no commit up to it has a lost delete
 }
@@ -71,6 +72,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	committer.Result.Expire = details
 	committer.Result.Limits.Deletes = o.Cleanup.Budget.Limit()
 	o.Cleanup.DryRun = o.DryRun
+	o.Cleanup.IsOutOfTime = func() bool { return committer.CheckTime(ctx) != nil }
 	e := &expiration{committer: committer, opts: o, rep: details, cleanup: gc.NewCleanup(committer.Ownership, o.Cleanup, committer.Log), usage: manifestUsage{specs: map[int]bool{}}}
 
 	// Plan without the claim. If a concurrent expiration deletes a file that is being read, start over.
@@ -110,12 +112,12 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	}
 
 	// Delete the due files of the trash. Orphan removal may be disabled, so expiration does it too.
-	if isHealthy := err == nil || outcome.LimitationOf(err) != ""; isHealthy && !o.KeepFiles && !o.SkipPurge {
-		purged, purgeErr := gc.PurgeTrash(ctx, committer.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
-		details.Files.Trash.Purge = purged
-		committer.Result.Status = purged.Status(committer.Result.Status, o.DryRun)
-		err = cmp.Or(purgeErr, err)
+	isHealthy := err == nil || outcome.LimitationOf(err) != "" || committer.Result.Code == result.CleanupIncomplete && ctx.Err() == nil
+	if isHealthy && !o.KeepFiles && !e.opts.SkipPurge {
+		err = cmp.Or(e.purge(ctx, tbl), err)
 	}
+	details.Files.Trash.Purge = e.purged
+	committer.Result.Status = e.purged.Status(committer.Result.Status, o.DryRun)
 	committer.Result.Notes = append(committer.Result.Notes, e.cleanup.Notes()...)
 	rep, err := committer.End(ctx, err)
 
@@ -275,11 +277,17 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 		return committer.Conclude(outcome.Deferred, result.DeleteLimitReached)
 	}
 
-	// With a delete limit, the previous cleanup finishes first. The record could otherwise grow without bound.
+	isFull, err := e.prepareTrash(ctx, tbl)
+	if err != nil {
+		return err
+	}
+
+	// With a delete limit, the previous cleanup finishes first. The record could otherwise grow without bound. On a
+	// full store, that makes room for the commit.
 	e.rep.Resumed = e.cleanup.Unfinished()
-	if budget != nil && e.rep.Resumed > 0 {
+	if (budget != nil || isFull) && e.rep.Resumed > 0 {
 		expirationPlan{}.addTo(e.rep, tbl)
-		if err := e.sweep(ctx); err != nil || plan.empty() || budget.IsExhausted() {
+		if err := e.sweep(ctx); err != nil || plan.empty() || budget.IsExhausted() || e.cleanup.IsPending() {
 			return err
 		}
 	}
@@ -290,7 +298,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	// Commit. The committer acquires the claim and reloads the table. c then selects again and records the intent
 	// to delete, and the committer sends the request and releases the claim.
 	c := &expirationCommit{expiration: e}
-	err := committer.RunOnce(ctx, commit.ClaimWork, c.prepare)
+	err = committer.RunOnce(ctx, commit.ClaimWork, c.prepare)
 	if commit.IsUnsupportedUpdate(err) && len(c.plan.schemas)+len(c.plan.specs) > 0 {
 		// The catalog does not support removing schemas and specs. Retry without them.
 		e.opts.CleanExpiredMetadata = false
@@ -340,6 +348,28 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	return committer.Conclude(outcome.NothingToDo, result.ExpiredConcurrently)
 }
 
+// prepareTrash fails if the options require a trash that is not possible. If the store is full, it first purges the trash,
+// because the commit needs space too.
+func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFull bool, _ error) {
+	if e.opts.KeepFiles {
+		return false, nil
+	}
+	if wasFull = e.cleanup.IsStoreFull(ctx, tbl); wasFull {
+		if err := e.purge(ctx, tbl); err != nil {
+			return true, err
+		}
+	}
+	return wasFull, e.cleanup.CheckTrash(ctx, tbl)
+}
+
+// purge deletes the due files of the trash, once in a step.
+func (e *expiration) purge(ctx context.Context, tbl *table.Table) (err error) {
+	o := e.opts
+	e.opts.SkipPurge = true
+	e.purged, err = gc.PurgeTrash(ctx, e.committer.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
+	return err
+}
+
 // expirationCommit is the commit.Prepared of an expiration. It adds no file to the table, so it rebases by planning again.
 type expirationCommit struct {
 	expiration *expiration
@@ -384,7 +414,8 @@ func (e *expiration) sweep(ctx context.Context) error {
 		return e.concludePartly(result.CleanupIncomplete, err)
 	}
 
-	if files.LeftCode != 0 {
+	committer.Result.WasDeferred = files.LeftCode == result.LeftAtDeadline
+	if files.LeftCode != 0 && !committer.Result.WasDeferred {
 		committer.Log.Warn().Int("files", files.Left).Msg("some unreachable files were not deleted")
 	}
 	if files.Outside > 0 {

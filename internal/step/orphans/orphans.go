@@ -95,13 +95,26 @@ type rounds struct {
 	committer *commit.Committer
 	plan      *gc.Orphans
 	budget    *gc.Budget
+	hasStaged bool
 }
 
-// Pending copies the next orphans to the trash while the claim is free.
+// Pending copies the next orphans to the trash while the claim is free. The step's time can end between chunks, but a
+// chunk that was copied gets its round. The first chunk always starts, so every search makes progress.
 func (w *rounds) Pending(ctx context.Context) (bool, error) {
-	failures, err := w.plan.Stage(ctx)
-	w.report(failures)
-	return w.hasWork(), err
+	for w.plan.NeedsStaging() {
+		if err := w.committer.CheckTime(ctx); err != nil && w.hasStaged {
+			return false, err
+		}
+		w.hasStaged = true
+
+		failures, err := w.plan.Stage(ctx)
+		w.report(failures)
+		if err != nil {
+			return false, err
+		}
+		w.committer.AllowOvertime()
+	}
+	return w.hasWork(), nil
 }
 
 func (w *rounds) hasWork() bool { return w.plan.IsReady() && !w.budget.IsExhausted() }

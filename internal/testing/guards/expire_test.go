@@ -34,6 +34,13 @@ var expireGuards = []guard{
 		pkg:         "internal/gc",
 	},
 	{
+		name:        "an explicit use_trash never falls back to deleting",
+		file:        "internal/gc/sweep.go",
+		snippet:     "case s.opts.requiresTrash():",
+		replacement: "case false:",
+		test:        "TestTrash_FullStore",
+	},
+	{
 		name:        "a broken table keeps its history",
 		file:        "internal/step/expire/expire.go",
 		snippet:     "err = check.RejectMissingFiles(",

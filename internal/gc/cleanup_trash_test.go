@@ -1,0 +1,272 @@
+package gc_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
+	"compactor/internal/runner"
+	"compactor/internal/store"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
+	"compactor/pkg/maintenance"
+)
+
+const fullSize = 512 << 20
+
+// deadFiles is a table with twelve sparse dead files, and the step that moves them to the trash.
+type deadFiles struct {
+	*steptest.Fixture
+
+	step  maintenance.Step
+	fault func(storetest.Call) error // may be nil
+}
+
+func newDeadFiles(t *testing.T, step maintenance.Step, size int64) *deadFiles {
+	t.Helper()
+	d := &deadFiles{step: step}
+	d.Fixture = steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if d.fault == nil {
+			return storetest.Fault{}
+		}
+		return storetest.Fault{Err: d.fault(c)}
+	}).Wrap})
+	d.UseTrash()
+	location := d.CreateWithFiles(1).Location()
+
+	var files []iceberg.DataFile
+	for i := range 12 {
+		path := d.WriteOrphan(location, fmt.Sprintf("data/%02d-dead.parquet", i), 0)
+		require.NoError(t, os.Truncate(path, size))
+		d.SetAge(path, steptest.TenDays)
+		b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, 1, size)
+		require.NoError(t, err)
+		files = append(files, b.Build())
+	}
+	if _, expires := step.(maintenance.ExpireOptions); expires {
+		d.CommitUnchecked(nil, files...)
+		d.CommitUnchecked(files)
+	}
+	return d
+}
+
+func isOnDeadFile(c storetest.Call, op storetest.Op) bool {
+	return c.Op == op && strings.HasSuffix(c.Path, "-dead.parquet")
+}
+
+func (d *deadFiles) requireCounts(inPlace, inTrash int) {
+	d.T.Helper()
+	count := func(suffix string) int {
+		return len(slices.DeleteFunc(d.Files(), func(path string) bool { return !strings.HasSuffix(path, suffix) }))
+	}
+	require.Equal(d.T, []int{inPlace, inTrash}, []int{count("-dead.parquet"), count("-dead.parquet.trashed")})
+}
+
+// limitSpace lets the store hold the given number of further dead files.
+func (d *deadFiles) limitSpace(free int) {
+	d.fault = func(c storetest.Call) error {
+		switch {
+		case isOnDeadFile(c, storetest.Copy) && free == 0:
+			return syscall.ENOSPC
+		case isOnDeadFile(c, storetest.Copy):
+			free--
+		case isOnDeadFile(c, storetest.Delete):
+			free++
+		}
+		return nil
+	}
+}
+
+func forBothSteps(t *testing.T, test func(*testing.T, maintenance.Step)) {
+	t.Helper()
+	t.Run("expire", func(t *testing.T) { test(t, maintenance.ExpireOptions{}) })
+	t.Run("orphans", func(t *testing.T) { test(t, maintenance.OrphanOptions{}) })
+}
+
+func TestTrash_NeedsLittleExtraSpace(t *testing.T) {
+	t.Parallel()
+	forBothSteps(t, func(t *testing.T, step maintenance.Step) {
+		for size, free := range map[int64]int{fullSize: 4, 3 << 30: 1} {
+			d := newDeadFiles(t, step, size)
+			d.limitSpace(free)
+			_, err := d.Apply(step)
+			require.NoError(t, err)
+			d.requireCounts(0, 12)
+		}
+	})
+}
+
+func TestTrash_StopsAtDeadlineAfterOneChunk(t *testing.T) {
+	t.Parallel()
+	forBothSteps(t, func(t *testing.T, step maintenance.Step) {
+		for size, perRun := range map[int64]int{fullSize: 4, 1 << 20: 12} {
+			// Each copy takes an hour.
+			var elapsed atomic.Int64
+			d := newDeadFiles(t, step, size)
+			d.fault = func(c storetest.Call) error {
+				if c.Op == storetest.Copy {
+					elapsed.Add(int64(time.Hour))
+				}
+				return nil
+			}
+			limited := steptest.Tuned(step, func(r *runner.Runner) {
+				r.Budget.MaxDuration = 50 * time.Minute
+				r.Budget.Now = func() time.Time { return time.Now().Add(time.Duration(elapsed.Load())) }
+			})
+
+			for moved := perRun; moved <= 12; moved += perRun {
+				rep, err := d.Apply(limited)
+				require.NoError(t, err)
+				d.requireCounts(12-moved, moved)
+				require.Equal(t, moved < 12, rep.WasDeferred)
+				require.Equal(t, moved < 12, strings.Contains(rep.Reason, "--max-duration"), rep.Reason)
+			}
+			require.ElementsMatch(t, append(d.ReachableFiles(), d.TrashFiles()...), d.Files())
+		}
+	})
+}
+
+// interruptAtCopy runs the step, and cancels it in the nth copy.
+func (d *deadFiles) interruptAtCopy(n int) {
+	d.T.Helper()
+	ctx, interrupt := context.WithCancel(d.T.Context())
+	defer interrupt()
+	d.fault = func(c storetest.Call) error {
+		if c.Op != storetest.Copy {
+			return nil
+		}
+		if n--; n == 0 {
+			interrupt()
+		}
+		return ctx.Err()
+	}
+	_, err := d.WithContext(ctx).Apply(d.step)
+	require.ErrorIs(d.T, err, outcome.ErrStopped)
+}
+
+func TestTrash_InterruptedExpirationKeepsItsProgress(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{}, 1<<20)
+	for moved := 3; moved < 12; moved += 3 {
+		d.interruptAtCopy(4)
+		d.requireCounts(12-moved, moved)
+	}
+}
+
+// An orphan is deleted only under the claim, so the copies of the interrupted chunk are withdrawn.
+func TestTrash_InterruptedOrphanRemovalKeepsWholeChunks(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.OrphanOptions{}, fullSize)
+	for moved := 4; moved < 12; moved += 4 {
+		d.interruptAtCopy(7)
+		d.requireCounts(12-moved, moved)
+	}
+}
+
+func TestTrash_FullStore(t *testing.T) {
+	t.Parallel()
+	t.Run("the default deletes at once", func(t *testing.T) {
+		d := newDeadFiles(t, maintenance.ExpireOptions{}, fullSize)
+		d.limitSpace(1)
+		rep := mustExpire(d.Fixture, d.step)
+		d.requireCounts(0, 1)
+		require.Equal(t, rep.Expire.Files.Deleted-1, rep.Expire.Files.Trash.Bypassed)
+		require.Equal(t, []string{"expired files are deleted at once, which cannot be undone, because the object store is full"}, rep.Notes)
+	})
+	t.Run("an explicit choice wins", func(t *testing.T) {
+		d := newDeadFiles(t, maintenance.ExpireOptions{UseTrash: new(true)}, fullSize)
+		d.limitSpace(0)
+		_, err := d.Apply(d.step)
+		require.ErrorIs(t, err, outcome.ErrPartial)
+		require.ErrorContains(t, err, "--use-trash=false")
+		d.requireCounts(12, 0)
+
+		d.fault = nil
+		mustExpire(d.Fixture, maintenance.ExpireOptions{UseTrash: new(false)})
+		require.Equal(t, d.ReachableFiles(), d.Files())
+	})
+	t.Run("orphans are kept", func(t *testing.T) {
+		d := newDeadFiles(t, maintenance.OrphanOptions{}, fullSize)
+		d.limitSpace(0)
+		_, err := d.Apply(d.step)
+		require.ErrorIs(t, err, outcome.ErrPartial)
+		require.ErrorContains(t, err, "orphans.grace_period")
+		d.requireCounts(12, 0)
+	})
+}
+
+func TestExpire_MakesRoomForItsCommit(t *testing.T) {
+	t.Parallel()
+	for name, leaveGarbage := range map[string]func(*deadFiles){
+		"unfinished cleanup": func(d *deadFiles) { d.interruptAtCopy(1) },
+		"due trash": func(d *deadFiles) {
+			mustExpire(d.Fixture, d.step)
+			d.AgeTrash(steptest.TenDays)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDeadFiles(t, maintenance.ExpireOptions{}, fullSize)
+			leaveGarbage(d)
+			tabletest.AppendFiles(t, d.Load(), 1, 1)
+
+			isFull := true
+			d.fault = func(c storetest.Call) error {
+				if c.Op == storetest.Delete && strings.Contains(c.Path, "-dead.parquet") {
+					isFull = false
+				}
+				if isFull && (c.Op == storetest.Create || c.Op == storetest.Copy) {
+					return syscall.ENOSPC
+				}
+				return nil
+			}
+			rep := mustExpire(d.Fixture, d.step)
+			d.requireCounts(0, 0)
+			require.Len(t, d.Load().Metadata().Snapshots(), 1)
+			require.Len(t, d.TrashFiles(), rep.Expire.Files.Deleted-rep.Expire.Files.Trash.Bypassed)
+		})
+	}
+}
+
+func TestRun_ExpiresAfterCompactionFindsStoreFull(t *testing.T) {
+	t.Parallel()
+	lake := testenv.SharedLake(t)
+	proxy := testenv.NewProxy(t, lake.S3Endpoint)
+	lake.S3Endpoint = proxy.URL
+	lake.Warehouse += "/" + lake.Namespace
+	f := steptest.New(t, steptest.Options{Lake: lake})
+	f.UseTrash()
+	f.Settings["defaults.expire.enabled"] = "true"
+	tabletest.AppendFiles(t, f.CreateExpirable(3), 6, 3)
+	proxy.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return r.Method == http.MethodPut && strings.Contains(r.URL.Path, ".parquet")
+		},
+		Action: testenv.RespondWithoutForward(http.StatusInsufficientStorage, "<Error><Code>XMinioStorageFull</Code></Error>"),
+	})
+
+	steps, err := f.Run(maintenance.CompactOptions{})
+	require.ErrorIs(t, err, store.ErrFull)
+	require.Equal(t, outcome.Done, steps["expire"].Status)
+	require.Regexp(t, `\d+ unreachable files deleted`, steps["expire"].Reason)
+}
+
+func TestExpire_ExplicitTrashOverridesZeroGracePeriod(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{UseTrash: new(true)}, 1)
+	d.Settings["defaults.orphans.grace_period"] = "0"
+	mustExpire(d.Fixture, d.step)
+	d.requireCounts(0, 12)
+}
