@@ -18,6 +18,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/testing/tabletest"
@@ -79,6 +80,26 @@ func TestRemoteSigning_ExplicitTrashFails(t *testing.T) {
 	r := f.runOnTable("run", "--expire")
 	require.Equal(t, 3, r.code, r.stdout+r.stderr)
 	require.Subset(t, f.objects(), objects)
+}
+
+func TestRemoteSigning_KeepsFilesOfOtherTable(t *testing.T) {
+	t.Parallel()
+	f := newRemoteSigningFixture(t)
+	victim := f.load()
+	rows := tabletest.Rows(t, victim)
+
+	f.ident = []string{f.ident[0], "importer"}
+	f.create(icebergcatalog.WithProperties(iceberg.Properties{"write.object-storage.path": "s3://" + f.lake.Bucket}))
+	f.alter(func(tx *table.Transaction) error {
+		return tx.AddFiles(t.Context(), tabletest.Files(t, victim), nil, false)
+	})
+	r := f.compact("--rewrite-all")
+	require.Zero(t, r.code, r.stdout+r.stderr)
+
+	r = f.runOnTable("expire", "--older-than", "0s")
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	require.Equal(t, rows, tabletest.Rows(t, victim))
+	require.Equal(t, 1, r.step(t).Expire.Files.Outside)
 }
 
 func TestRemoteSigning_OrphansAndDoctorExplainListing(t *testing.T) {

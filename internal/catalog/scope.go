@@ -42,18 +42,21 @@ func (c *Catalog) ownDirs(tbl *table.Table, config store.Config) []string {
 	return dirs
 }
 
-// isVended reports whether requests for dir use a temporary token of the catalog, or its remote signing.
+// isVended reports whether requests for dir use a temporary token of the catalog. Remote signing takes precedence
+// over a token and confines nothing: Lakekeeper signs a request for any table that the job may use.
 func (c *Catalog) isVended(dir string, props map[string]string) bool {
 	isFromCatalog := func(name string) bool { return props[name] != "" && props[name] != c.settings.Properties[name] }
 	scheme, authority, _ := strings.Cut(tablepath.Parse(dir).Store, "://")
 	switch own := c.store.Options(); scheme {
 	case "s3":
-		return own.S3.AccessKeyID == "" && (isFromCatalog(store.PropSessionToken) || store.IsTrue(props[store.PropRemoteSigning]))
+		return own.S3.AccessKeyID == "" && isFromCatalog(store.PropSessionToken) && !store.IsTrue(props[store.PropRemoteSigning])
 	case "gs":
 		return own.GCS.CredentialsFile == "" && isFromCatalog(store.PropGoogleToken)
 	case "abfs":
 		_, account, _ := strings.Cut(authority, "@")
-		return !own.Azure.HasCredentials() && isFromCatalog(store.PropAzureToken+account)
+		_, hostAndPath, _ := strings.Cut(dir, "@")
+		host, _, _ := strings.Cut(hostAndPath, "/")
+		return !own.Azure.HasCredentials() && (isFromCatalog(store.PropAzureToken+host) || isFromCatalog(store.PropAzureToken+account))
 	}
 	return false
 }

@@ -55,7 +55,7 @@ func TestSign_ReusesSignatureAcrossRanges(t *testing.T) {
 	require.Equal(t, 1, proxy.Count(isSignRequest))
 }
 
-// The catalog does not sign requests outside the table's location.
+// The catalog does not sign requests outside the locations of its tables.
 func TestSign_RejectionIsNotRetried(t *testing.T) {
 	lake, proxy, _, tbl := newSigningFixture(t)
 	fio, err := tbl.FS(t.Context())

@@ -93,7 +93,7 @@ func TestStorageConfig_OnlyVendedCredentialsOpenWritePaths(t *testing.T) {
 
 			o.Storage.S3 = store.S3Options{}
 			files := tableFileIO(t, catalogtest.Load(t, catalogtest.Open(t, o), ident))
-			require.NoError(t, files.CheckScope("s3://other/a"))
+			require.Equal(t, !options.RemoteSigning, files.CheckScope("s3://other/a") == nil)
 			require.ErrorIs(t, files.CheckScope("gs://other/a"), store.ErrOutOfScope, "the job's own identity would apply")
 		})
 	}

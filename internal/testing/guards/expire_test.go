@@ -26,6 +26,14 @@ var expireGuards = []guard{
 		pkg:         "internal/gc",
 	},
 	{
+		name:        "remote signing does not confine a table",
+		file:        "internal/catalog/scope.go",
+		snippet:     "&& !store.IsTrue(props[store.PropRemoteSigning])",
+		replacement: "|| store.IsTrue(props[store.PropRemoteSigning])",
+		test:        "TestRemoteSigning_KeepsFilesOfOtherTable",
+		pkg:         "cmd/compactor",
+	},
+	{
 		name:        "a commit leaves the metadata pointer in its directory",
 		file:        "internal/catalog/metastore/commit.go",
 		snippet:     "next = tablepath.Parent(",

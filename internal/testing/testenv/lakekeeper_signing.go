@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"encoding/xml"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -25,14 +26,15 @@ type signRequest struct {
 	Body    *string             `json:"body"`
 }
 
-// handleSign signs an S3 request if it only accesses objects of the table in the path. The S3
-// server verifies the signature.
+// handleSign signs an S3 request if it only accesses objects of tables. As in Lakekeeper, they need not
+// belong to the table in the path. The S3 server verifies the signature.
 func (k *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte) (int, any, *apiError) {
 	k.mu.Lock()
 	location := ""
 	if len(parts) > 3 {
 		location = k.locations[parts[3]]
 	}
+	permitted := slices.Collect(maps.Values(k.locations))
 	k.mu.Unlock()
 
 	var request signRequest
@@ -59,7 +61,7 @@ func (k *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte
 		return 0, nil, apiErr
 	}
 	for _, key := range keys {
-		if !strings.HasPrefix("s3:/"+key, location+"/") {
+		if !slices.ContainsFunc(permitted, func(dir string) bool { return strings.HasPrefix("s3:/"+key, dir+"/") }) {
 			return 0, nil, &apiError{http.StatusBadRequest, "RequestUriMismatch", "Expected location " + location + " but request signing for s3:/" + key + "."}
 		}
 	}
