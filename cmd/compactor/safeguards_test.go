@@ -312,19 +312,28 @@ func TestSafeguards_IgnoreHealthyLookAlikes(t *testing.T) {
 
 func TestLocations_PrintedLineFreesEarlierGarbage(t *testing.T) {
 	t.Parallel()
-	for _, key := range []string{table.WriteDataPathKey, table.WriteMetadataPathKey} {
-		t.Run(key, func(t *testing.T) {
+	for name, c := range map[string]struct{ key, dir, isHashed string }{
+		"data path":                     {table.WriteDataPathKey, "/warehouse/elsewhere", "false"},
+		"the warehouse":                 {table.WriteDataPathKey, "/warehouse", "false"},
+		"hashed paths in the warehouse": {table.WriteDataPathKey, "/warehouse", "true"},
+		"metadata path":                 {table.WriteMetadataPathKey, "/warehouse/elsewhere", "false"},
+		"metadata path in the location": {table.WriteMetadataPathKey, "/warehouse/ns.db/events/meta", "false"},
+	} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newScheduledTable(t)
-			f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{key: "file://" + f.Dir + "/warehouse/elsewhere"}))
-			for range 2 {
+			f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{c.key: "file://" + f.Dir + c.dir, table.ObjectStoreEnabledKey: c.isHashed}))
+			for range 3 {
 				tabletest.AppendFiles(t, f.Load(), 5, 2)
-				require.Contains(t, f.run(0, "run ns.events"), "rewrote")
+				require.Contains(t, f.run(3, "run ns.events"), "rewrote")
 			}
 			rows := tabletest.Rows(t, f.Load())
 
-			output := f.run(0, "run ns.events")            // An idle run repeats the advice.
-			f.CreateTable(table.Identifier{"ns", "other"}) // A run on several tables starts with a precheck.
+			// An idle run repeats the advice, also if it has several tables, and so starts with a precheck.
+			f.run(3, "run ns.events")
+			f.CreateTable(table.Identifier{"ns", "other"})
+			output := f.run(3, "run --all --quiet")
+			require.Contains(t, output, "any file in it deleted")
 			line := regexp.MustCompile(`- \{match: .*\}\}`).FindString(output)
 			require.NotEmpty(t, line, output)
 			writeTextFile(t, f.Dir+"/compactor.yaml", "tables:\n  "+line)

@@ -64,7 +64,7 @@ type Cleanup struct {
 
 	swept  result.FileSweep
 	notes  []string
-	advice []string // the latest outsideNote
+	advice OutsideAdvice
 }
 
 // NewCleanup returns a Cleanup for the table that owner checks.
@@ -79,7 +79,10 @@ func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) 
 }
 
 // Notes explains why files are kept, or are deleted although the options ask for the trash.
-func (c *Cleanup) Notes() []string { return slices.Concat(c.notes, c.advice) }
+func (c *Cleanup) Notes() []string { return c.notes }
+
+// Advice covers the files that this run or an earlier one has kept because they are out of scope.
+func (c *Cleanup) Advice() OutsideAdvice { return c.advice }
 
 func (c *Cleanup) note(text string) {
 	if !slices.Contains(c.notes, text) {
@@ -324,7 +327,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 // adviseOutside notes how to delete the files that are out of scope: the recorded ones, and those that a sweep has found.
 func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []string) {
 	if files := slices.AppendSeq(slices.Clone(found), maps.Keys(c.outside)); len(files) > 0 {
-		c.advice = []string{outsideNote(ctx, tbl, files)}
+		c.advice = newOutsideAdvice(ctx, tbl, files)
 	}
 }
 

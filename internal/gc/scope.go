@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -33,45 +34,83 @@ func checkLocation(ctx context.Context, files *store.FS, tbl *table.Table) error
 	}
 
 	dirs := append([]string{tbl.Location(), tablepath.Parent(tbl.MetadataLocation())}, tablepath.WritePaths(tbl.Properties())...)
-	return outcome.WithLimitation(outcome.LimitationUnconfirmedLocation, fmt.Errorf("the current metadata file is not in %s/metadata, "+
-		"so that location may belong to someone else; %s: %w", strings.TrimRight(tbl.Location(), "/"), locationsAdvice(ctx, tbl, dirs), outcome.ErrSkipped))
+	return fmt.Errorf("the current metadata file is not in %s/metadata, so that location may belong to someone else; %s: %w",
+		strings.TrimRight(tbl.Location(), "/"), locationsAdvice(ctx, tbl, dirs), outcome.ErrSkipped)
 }
 
-// locationsAdvice returns the line of configuration that adds dirs to the table's scope.
+// locationsAdvice returns the line of configuration that adds dirs to the table's scope, and says what that permits.
 func locationsAdvice(ctx context.Context, tbl *table.Table, dirs []string) string {
-	return fmt.Sprintf("if these locations hold only files of this table, add this line under \"tables:\" in the configuration file: "+
-		"- {match: %q, expire: {locations: %q}}", tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), dirs)...), ", "))
+	return fmt.Sprintf("listing a location lets the table's owner have any file in it deleted, including those of other tables; "+
+		"to permit that, add this line under \"tables:\" in the configuration file: - {match: %q, expire: {locations: %q}}",
+		tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), dirs)...), ", "))
 }
 
-// outsideNote says how to delete the expired files that are out of scope. files must not be empty.
-func outsideNote(ctx context.Context, tbl *table.Table, files []string) string {
+// OutsideAdvice says how to delete the expired files that are out of scope. It is zero if there are none.
+type OutsideAdvice struct {
+	Text string
+	// NeedsOperator is true if the table writes to their location, so that they pile up until the operator
+	// acts. Imported files belong to someone else, and may stay.
+	NeedsOperator bool
+}
+
+// newOutsideAdvice covers only the table's own files if there are any, so that following it deletes no imported file.
+// files must not be empty.
+func newOutsideAdvice(ctx context.Context, tbl *table.Table, files []string) OutsideAdvice {
 	slices.Sort(files)
 	files = slices.Compact(files)
+
+	var writePaths []string // one for each of the table's own files
+	for _, file := range files {
+		if dir := writePathOf(tbl, file); dir != "" {
+			writePaths = append(writePaths, dir)
+		}
+	}
+	if len(writePaths) > 0 {
+		return OutsideAdvice{NeedsOperator: true, Text: fmt.Sprintf("cannot free %s, because the table writes to a location that expire.locations does not list; %s",
+			textfmt.Count(len(writePaths), "expired file"), locationsAdvice(ctx, tbl, writePaths))}
+	}
+
+	var dirs []string
+	for _, file := range files {
+		if len(dirs) < maxAdvisedDirs && !tablepath.IsUnderAny(file, dirs) {
+			dirs = append(dirs, dirAbovePartitions(file))
+		}
+	}
 	where := "outside the table's directory"
 	if slices.ContainsFunc(files, func(file string) bool { return tablepath.IsUnderAny(file, []string{tbl.Location()}) }) {
 		where += ", where a symbolic link or a dot segment leads"
 	}
-	return fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, tbl, dirsOf(tbl, files)))
+	return OutsideAdvice{Text: fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, tbl, dirs))}
 }
 
-// dirsOf returns the write paths that hold the files, and for other files the directories above their partitions.
-// It never proposes a write path that contains the table's location, and thus its neighbors.
-func dirsOf(tbl *table.Table, files []string) (dirs []string) {
-	for _, file := range files {
-		if len(dirs) == maxAdvisedDirs || tablepath.IsUnderAny(file, dirs) {
-			continue
-		}
+// hashedDirs matches the directories that write.object-storage.enabled creates since Iceberg 1.7.
+var hashedDirs = regexp.MustCompile(`/([01]{4}/){3}[01]{8}[/-]`)
 
-		dir := tablepath.Parent(file)
-		for strings.Contains(path.Base(dir), "=") {
-			dir = tablepath.Parent(dir)
-		}
-		for _, writePath := range tablepath.WritePaths(tbl.Properties()) {
-			if tablepath.ContainsAnyDir(writePath, []string{file}) && !tablepath.ContainsAnyDir(writePath, []string{tbl.Location()}) {
-				dir = writePath
-			}
-		}
-		dirs = append(dirs, dir)
+// writePathOf returns the write path in which the table's writers seem to have created a file, or "".
+func writePathOf(tbl *table.Table, file string) string {
+	if store.IsAmbiguous(file) {
+		return "" // No location permits deleting it.
 	}
-	return dirs
+
+	// A write path above the table's location also holds its neighbors, from which the table may have imported the file.
+	// Before Iceberg 1.7, a hashed path is recognizable only by the last two elements of the table's location.
+	parent, base := path.Split(strings.TrimRight(tbl.Location(), "/"))
+	isHashed := hashedDirs.MatchString(file) || strings.Contains(file, "/"+path.Base(parent)+"/"+base+"/")
+	for _, dir := range tablepath.WritePaths(tbl.Properties()) {
+		isShared := tablepath.IsUnderAny(tbl.Location(), []string{dir})
+		isDirectlyIn := tablepath.ParseDir(dirAbovePartitions(file)) == tablepath.ParseDir(dir)
+		if tablepath.IsUnderAny(file, []string{dir}) && (!isShared || isHashed || isDirectlyIn) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// dirAbovePartitions returns the directory of a file, without the elements that name its partition.
+func dirAbovePartitions(file string) string {
+	dir := tablepath.Parent(file)
+	for strings.Contains(path.Base(dir), "=") {
+		dir = tablepath.Parent(dir)
+	}
+	return dir
 }

@@ -41,7 +41,11 @@ func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
 			f.CommitUpdates(redirect(otherTable.Location(), "file://"+f.Dir+"/warehouse"))
 
 			rep, err := f.Apply(maintenance.ExpireOptions{})
-			require.NoError(t, err)
+			if name == "data path in the other table" {
+				require.ErrorIs(t, err, outcome.ErrPartial)
+			} else {
+				require.NoError(t, err, "an imported file needs no attention")
+			}
 			require.Equal(t, rows, tabletest.Rows(t, otherTable))
 			require.Equal(t, 2, rep.Expire.Files.ContentFiles, "the table's own files are deleted")
 		})
@@ -58,7 +62,8 @@ func TestCommit_DoesNotConfirmLocation(t *testing.T) {
 	f.RewriteAll()
 	require.Equal(t, own+"/metadata", tablepath.Parent(f.Load().MetadataLocation()))
 	_, err := f.Apply(maintenance.OrphanOptions{})
-	require.Equal(t, outcome.LimitationUnconfirmedLocation, outcome.LimitationOf(err))
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.ErrorContains(t, err, "may belong to someone else")
 	require.FileExists(t, foreign)
 }
 

@@ -213,7 +213,11 @@ func TestExpire_KeepsExternalFiles(t *testing.T) {
 			require.NoError(t, err)
 
 			rep, err := f.Apply(o)
-			require.NoError(t, err)
+			if c.property != "" {
+				require.ErrorContains(t, err, `{locations: "file://`+f.Dir+c.property+`"}`, "only the write path needs the operator")
+			} else {
+				require.NoError(t, err)
+			}
 
 			files := rep.Expire.Files
 			for i, path := range outside {

@@ -21,10 +21,9 @@ const (
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
 
-	LimitationUnpublishedBranch   Limitation = "unpublished-branch"   // main may soon be fast-forwarded to a branch
-	LimitationUnregisteredCommit  Limitation = "unregistered-commit"  // storage has one commit that the catalog lacks
-	LimitationSharedLocation      Limitation = "shared-location"      // another table stores its own files in the location
-	LimitationUnconfirmedLocation Limitation = "unconfirmed-location" // the metadata file is not in the location's metadata directory
+	LimitationUnpublishedBranch  Limitation = "unpublished-branch"  // main may soon be fast-forwarded to a branch
+	LimitationUnregisteredCommit Limitation = "unregistered-commit" // storage has one commit that the catalog lacks
+	LimitationSharedLocation     Limitation = "shared-location"     // another table stores its own files in the location
 )
 
 // Limitations returns every Limitation.
@@ -33,7 +32,7 @@ func Limitations() []Limitation {
 		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch, LimitationUnpublishedBranch,
-		LimitationUnregisteredCommit, LimitationSharedLocation, LimitationUnconfirmedLocation,
+		LimitationUnregisteredCommit, LimitationSharedLocation,
 	}
 }
 

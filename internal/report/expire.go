@@ -101,6 +101,13 @@ func outsideClause(f result.FileSweep) string {
 	return fmt.Sprintf("; kept %s outside the table's directory and expire.locations, such as %s", textfmt.Count(f.Outside, "file"), f.OutsidePaths[0])
 }
 
+func unlistedClause(e *result.Expire) string {
+	if e.UnlistedErr == nil {
+		return ""
+	}
+	return "; " + e.UnlistedErr.Error()
+}
+
 // expireNotes returns the clauses about what an expiration kept, however it ended. e may be nil.
 func expireNotes(e *result.Expire) (notes string) {
 	if e == nil {

@@ -66,7 +66,7 @@ func reasonOf(s result.Step, err error) string {
 	case s.Statistics != nil:
 		return statisticsReason(s)
 	case s.Expire != nil:
-		return expireReason(s) + trashNotes(s.Expire.Files.Trash, s.Status == outcome.Planned)
+		return expireReason(s) + trashNotes(s.Expire.Files.Trash, s.Status == outcome.Planned) + unlistedClause(s.Expire)
 	case s.Orphans != nil:
 		return orphansReason(s, err)
 	case s.Restore != nil:

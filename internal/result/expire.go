@@ -28,6 +28,8 @@ type Expire struct {
 	Retention string `json:"-"`
 	// MetadataErr is the catalog's response if it cannot remove schemas and specs.
 	MetadataErr error `json:"-"`
+	// UnlistedErr names the write paths whose expired files stay until the operator lists them.
+	UnlistedErr error `json:"-"`
 }
 
 // OldSnapshots counts the snapshots that are retained although they are old enough to expire. A snapshot counts

@@ -101,7 +101,7 @@ func newExpireResult(s result.Step) ExpireResult {
 //
 // The error wraps ErrSkipped if gc.enabled is false, the table shares files with Nessie branches or
 // another catalog entry, or a requested snapshot is in use. It wraps ErrBroken if a live file is missing, and
-// ErrPartial if snapshots expired but their files remain.
+// ErrPartial if snapshots expired but their files remain, for example in a write path that expire.locations does not list.
 func (m *Maintainer) Expire(ctx context.Context, ident table.Identifier, o ExpireOptions) (ExpireResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newExpireResult(rep), err

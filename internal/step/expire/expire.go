@@ -119,7 +119,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	details.Files.Trash.Purge = e.purged
 	committer.Result.Status = e.purged.Status(committer.Result.Status, o.DryRun)
 	committer.Result.Notes = append(committer.Result.Notes, e.cleanup.Notes()...)
-	rep, err := committer.End(ctx, err)
+	rep, err := committer.End(ctx, e.reportOutside(err))
 
 	// A step that failed without committing expired nothing. If the outcome is unknown, the result
 	// keeps the plan, so that the operator can see what may have expired.
@@ -132,6 +132,20 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 		details.Specs = details.Specs[:0]
 	}
 	return rep, err
+}
+
+// reportOutside adds the files that are out of scope to the outcome of a step that has ended with err. If the operator
+// must act, the step fails, and so does the estimate that would let a run skip the table. A dry run only has a note.
+func (e *expiration) reportOutside(err error) error {
+	advice, rep := e.cleanup.Advice(), &e.committer.Result
+	if advice.NeedsOperator && err == nil && (!e.opts.DryRun || e.opts.MetadataOnly) {
+		e.rep.UnlistedErr = outcome.Mark(outcome.ErrPartial, errors.New(advice.Text))
+		return e.committer.ConcludeWithError(rep.Code, e.rep.UnlistedErr)
+	}
+	if advice.Text != "" {
+		rep.Notes = append(rep.Notes, advice.Text)
+	}
+	return err
 }
 
 // plan decides what expires, checks that this is safe, and predicts the files that are deleted. It only reads.

@@ -180,6 +180,7 @@ func (h *harness) command(command string, args ...string) *exec.Cmd {
 	cmd.Env = append(os.Environ(),
 		"GOGC=300", // Most of these runs are short, and much of their time is the start of the process.
 		"COMPACTOR_CATALOG_CREDENTIAL="+h.lake.CatalogCredential(),
+		"COMPACTOR_DEFAULTS_EXPIRE_LOCATIONS="+h.dataPath(""),
 		"COMPACTOR_STORAGE_S3_ACCESS_KEY_ID="+h.lake.AccessKey, "COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY="+h.lake.SecretKey)
 	if h.db != nil {
 		cmd.Env = append(cmd.Env, "COMPACTOR_CLAIM_POSTGRES="+h.db.DSN)
