@@ -33,8 +33,7 @@ import (
 
 // Main runs the tests of a package that uses fixtures, and fails if they leak a goroutine.
 func Main(m *testing.M) {
-	testenv.Prepare()
-	goleak.VerifyTestMain(m,
+	testenv.Main(m,
 		// database/sql runs this goroutine for each open SQLite catalog. It exits asynchronously after the
 		// catalog is closed.
 		goleak.IgnoreAnyFunction("database/sql.(*DB).connectionOpener"))

@@ -130,21 +130,21 @@ func serverFromDSN(dsn string) (*PostgresServer, error) {
 // environment, so that they cannot affect the tests.
 //
 // The leak check ignores library goroutines that cannot be stopped.
-func Main(m *testing.M) {
-	goleak.VerifyTestMain(testRunner{m},
+func Main(m *testing.M, ignored ...goleak.Option) {
+	goleak.VerifyTestMain(testRunner{m}, append(ignored,
 		// iceberg-go's Google clients import OpenCensus, which starts this worker during init.
 		goleak.IgnoreTopFunction("go.opencensus.io/stats/view.(*worker).start"),
 		// iceberg-go's REST catalog has a private transport whose idle connections cannot be closed.
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"),
 		goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"),
-	)
+	)...)
 }
 
 // testRunner runs the tests and stops the shared servers before the leak check.
 type testRunner struct{ tests *testing.M }
 
 func (s testRunner) Run() int {
-	Prepare()
+	prepare()
 	code := s.tests.Run()
 	shared.stop()
 	if transport, ok := http.DefaultTransport.(*http.Transport); ok {
@@ -153,8 +153,8 @@ func (s testRunner) Run() int {
 	return code
 }
 
-// Prepare isolates the process from the developer's settings. Main calls it.
-func Prepare() {
+// prepare isolates the process from the developer's settings.
+func prepare() {
 	for _, pair := range os.Environ() {
 		name, _, _ := strings.Cut(pair, "=")
 		if isUserSetting(name) {
