@@ -352,6 +352,7 @@ func TestColdFrontCLI_Expire(t *testing.T) {
 		tabletest.Append(t, f.load(), tabletest.SequentialRows(100+10*i, 10))
 	}
 	before := snapshots()
+	run("--expire-snapshots", "--expire-older-than", "90m", "--dry-run") // Unlike --older-than, it accepts bare minutes.
 	run("--expire-older-than", "0s", "--dry-run")
 	run("--expire-older-than", "0s", "--expire-keep-files")
 	require.Equal(t, before+1, snapshots(), "only a compaction")

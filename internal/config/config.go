@@ -200,9 +200,9 @@ type Statistics struct {
 // Expire configures snapshot expiration.
 type Expire struct {
 	Enabled              bool
-	OlderThan            Duration
+	OlderThan            Retention
 	RetainLast           int
-	StreamMaxAge         Duration
+	StreamMaxAge         Retention
 	HarmlessSummaryKeys  string // Comma-separated.
 	AllowFlinkV3Upsert   bool
 	KeepFiles            bool
@@ -224,8 +224,8 @@ func (e Expire) LocationList() []string {
 type Orphans struct {
 	Enabled     bool
 	OlderThan   Duration
-	MaxRatio    float64  // Zero: depends on GracePeriod.
-	GracePeriod Duration // Zero: files are deleted at once.
+	MaxRatio    float64   // Zero: depends on GracePeriod.
+	GracePeriod Retention // Zero: files are deleted at once.
 
 	TrashDroppedTables bool
 }

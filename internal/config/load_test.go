@@ -75,8 +75,8 @@ func TestLoad_Defaults(t *testing.T) {
 			MaxFileGroupSize: 100 << 30, Strategy: "auto", ServerSideCopy: "auto", ClaimScope: "work", RewriteJobOrder: "small-files", MaxOverlap: 6},
 		Manifests:  Manifests{Enabled: true, TargetSize: 8 << 20},
 		Statistics: Statistics{Partitions: true},
-		Expire:     Expire{OlderThan: Duration(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Duration(30 * 24 * time.Hour), UseTrash: true},
-		Orphans:    Orphans{OlderThan: Duration(72 * time.Hour), GracePeriod: Duration(7 * 24 * time.Hour)},
+		Expire:     Expire{OlderThan: Retention(5 * 24 * time.Hour), RetainLast: 1, StreamMaxAge: Retention(30 * 24 * time.Hour), UseTrash: true},
+		Orphans:    Orphans{OlderThan: Duration(72 * time.Hour), GracePeriod: Retention(7 * 24 * time.Hour)},
 	}, c.Defaults)
 	assert.Empty(t, c.Warnings)
 }
@@ -181,7 +181,7 @@ tables:
 		"c.yaml:3: catalog.timeout: 1h is out of range: 1s to 10m",
 		`c.yaml:6: claim.mode: "bakry" is not one of auto, coldfront, bakery, advisory, file, none; did you mean bakery?`,
 		"c.yaml:7: claim.realm: must not contain a double quote, which delimits the namespace in a lock key",
-		`c.yaml:8: claim.max_hold: "100" needs a unit: d, h, m, s or ms`,
+		`c.yaml:8: claim.max_hold: "100" needs a unit: d, h, min, s or ms`,
 		"c.yaml:9: claim.max_hold: is already set on line 8",
 		"c.yaml:11: storage.s3.endpoint: minio must start with http:// or https://",
 		"c.yaml:11: storage.s3.access_key_id: requires a secret access key: set COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY or AWS_SECRET_ACCESS_KEY",

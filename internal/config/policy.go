@@ -279,7 +279,7 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 
 		// Huge values, which conventionally mean "never", are clamped to 100 years.
 		maxMillis := int64(36500 * day / time.Millisecond)
-		return parseInto(k.field(p), Duration(time.Duration(min(n, maxMillis))*time.Millisecond).String())
+		return parseInto(k.field(p), Retention(time.Duration(min(n, maxMillis))*time.Millisecond).String())
 	}
 	if n, err := strconv.ParseInt(raw, 10, 64); isIcebergs && err == nil && n > 0 {
 		if low, ok := k.parseBound(k.low); ok && float64(n) < low {

@@ -89,6 +89,8 @@ func typeLabel(ptr any) string {
 		return "ratio"
 	case *Size:
 		return "size"
+	case *Retention:
+		return "retention"
 	case *Duration:
 		return "duration"
 	case *Secret:

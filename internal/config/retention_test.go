@@ -1,7 +1,11 @@
 package config
 
 import (
+	"cmp"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -36,4 +40,55 @@ func TestShortenedRetention_NamesFlagAndEntry(t *testing.T) {
 	assert.Regexp(t, `^flag .* expire.older_than is 1d instead of 90d \(table property history.expire.max-snapshot-age-ms\)$`, notes[0])
 	assert.Regexp(t, `^file c.yaml:10 .* expire.retain_last is 3 instead of 5 `, notes[1])
 	assert.Empty(t, c.ShortenedRetention("sales.t", props, "orphans", c.PolicyFor("sales.t", props)))
+}
+
+func TestRetention_RejectsBareMinutesInEverySource(t *testing.T) {
+	resolve := func(source, key, value string) (string, error) {
+		section, name, _ := strings.Cut(key, ".")
+		policy := fmt.Sprintf("%s: {%s: %s}", section, name, value)
+		s := yamlSource(minimalYAML)
+		props := map[string]string{}
+		switch source {
+		case "defaults":
+			s = yamlSource(minimalYAML + "defaults: {" + policy + "}")
+		case "entry":
+			s = yamlSource(minimalYAML + "tables: [{match: a.b, " + policy + "}]")
+		case "flag":
+			s.Flags = map[string]string{"defaults." + key: value}
+		case "variable":
+			s.Env = fakeEnv(map[string]string{envName("defaults." + key): value})
+		case "property":
+			props[propertyName(key)] = value
+		}
+
+		c, err := Load(s)
+		return formatValue(fieldOf(new(c.PolicyFor("a.b", props)), key)), cmp.Or(err, c.CheckTable("a.b", props, "expire"))
+	}
+
+	for _, source := range []string{"defaults", "entry", "flag", "variable", "property"} {
+		for _, key := range []string{"expire.older_than", "expire.stream_max_age", keyGracePeriod} {
+			for value, want := range map[string]string{"3m": "3min for minutes, or 90d", "3M": "3min for minutes, or 90d", "1.5m": "45d"} {
+				_, err := resolve(source, key, value)
+				require.ErrorContains(t, err, want, "%s in %s", key, source)
+			}
+			for value, want := range map[string]string{"3min": "3min", "180000ms": "3min", "1h30m": "1h30m", "1d3m": "1d3m", "3m1s": "3m1s", "0m": "0s"} {
+				printed, err := resolve(source, key, value)
+				require.NoError(t, err)
+				require.Equal(t, want, printed, "%s in %s", key, source)
+			}
+		}
+	}
+}
+
+func TestRetention_AcceptsMinutesAsNumber(t *testing.T) {
+	c := mustLoad(t, yamlSource(minimalYAML))
+	props := map[string]string{"history.expire.max-snapshot-age-ms": "180000"}
+	require.NoError(t, c.CheckTable("a.b", props, "expire"))
+	require.EqualValues(t, 3*time.Minute, c.PolicyFor("a.b", props).Expire.OlderThan)
+
+	c, err := c.WithOptions(struct {
+		OlderThan time.Duration `key:"defaults.expire.older_than"`
+	}{3 * time.Minute})
+	require.NoError(t, err)
+	require.EqualValues(t, 3*time.Minute, c.PolicyFor("a.b", nil).Expire.OlderThan)
 }

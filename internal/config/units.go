@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -14,8 +15,11 @@ import (
 const day = 24 * time.Hour
 
 // Duration is a non-negative duration. Its syntax is Go's, with optional leading days: 7d, 168h,
-// 1d12h, 1m30s.
+// 1d12h, 1m30s. Minutes may also be written as min.
 type Duration time.Duration
+
+// minuteUnit matches min, but not the start of mins, which would turn into milliseconds.
+var minuteUnit = regexp.MustCompile(`min(\d|$)`)
 
 // ParseDuration parses a Duration. Days must be whole, and every number except 0 needs a unit.
 func ParseDuration(raw string) (Duration, error) {
@@ -24,7 +28,7 @@ func ParseDuration(raw string) (Duration, error) {
 		return 0, nil
 	}
 	if s != "" && strings.Trim(s, "0123456789.") == "" {
-		return 0, fmt.Errorf("%q needs a unit: d, h, m, s or ms", raw)
+		return 0, fmt.Errorf("%q needs a unit: d, h, min, s or ms", raw)
 	}
 
 	var total time.Duration
@@ -43,7 +47,7 @@ func ParseDuration(raw string) (Duration, error) {
 	if s == "" || s[0] == '-' || s[0] == '+' {
 		return 0, invalidDurationError(raw)
 	}
-	rest, err := time.ParseDuration(s)
+	rest, err := time.ParseDuration(minuteUnit.ReplaceAllString(s, "m$1"))
 	if err != nil {
 		return 0, invalidDurationError(raw)
 	}
@@ -68,6 +72,27 @@ func (d Duration) String() string {
 		raw = ""
 	}
 	return fmt.Sprintf("%dd%s", days, raw)
+}
+
+// Retention is a Duration for which snapshots or files are kept. A value such as 3m is invalid,
+// because its author may have meant months.
+type Retention Duration
+
+var bareMinutes = regexp.MustCompile(`^(\d*\.?\d+)[mM]$`)
+
+func parseRetention(raw string) (Retention, error) {
+	if match := bareMinutes.FindStringSubmatch(strings.TrimSpace(raw)); match != nil {
+		if n, _ := strconv.ParseFloat(match[1], 64); n > 0 {
+			return 0, fmt.Errorf("%q has an ambiguous unit: use %smin for minutes, or %.0fd for months", raw, match[1], math.Ceil(30*n))
+		}
+	}
+	d, err := ParseDuration(raw)
+	return Retention(d), err
+}
+
+// String formats r in a form that is valid for a Retention.
+func (r Retention) String() string {
+	return bareMinutes.ReplaceAllString(Duration(r).String(), "${1}min")
 }
 
 // Size is a number of bytes. It is written as a plain number of bytes or with a unit: kB, MB, GB,

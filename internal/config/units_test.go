@@ -49,6 +49,7 @@ func TestSizeString(t *testing.T) {
 func TestParseDuration(t *testing.T) {
 	for in, want := range map[string]time.Duration{
 		"0": 0, "7d": 7 * day, "168h": 7 * day, "1d12h": 36 * time.Hour, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond,
+		"3m": 3 * time.Minute, "3min": 3 * time.Minute, "1h30min": 90 * time.Minute, "1min30s": 90 * time.Second,
 		"1d0.5h": 24*time.Hour + 30*time.Minute, "36500d": 36500 * day, "106751d": 106751 * day,
 	} {
 		got, err := ParseDuration(in)
@@ -58,6 +59,7 @@ func TestParseDuration(t *testing.T) {
 
 	for in, want := range map[string]string{
 		"": "is not a duration", "7": "needs a unit", "1.5": "needs a unit", "-1h": "is not a duration", "1d-1h": "is not a duration", "1.5d": "is not a duration",
+		"3mins": "is not a duration", "3mo": "is not a duration",
 		"12h1d": "is not a duration", "1w": "is not a duration", "106752d": "too long", "106751d24h": "too long", "d": "is not a duration", "1d1": "is not a duration",
 	} {
 		_, err := ParseDuration(in)

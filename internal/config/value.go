@@ -24,6 +24,8 @@ func parseInto(ptr any, raw string) error {
 		*p, err = ParseSize(raw)
 	case *Duration:
 		*p, err = ParseDuration(raw)
+	case *Retention:
+		*p, err = parseRetention(raw)
 	case *Properties:
 		*p, err = parseProperties(raw)
 	default:

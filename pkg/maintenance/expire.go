@@ -124,7 +124,7 @@ func (op expireOp) Run(ctx context.Context, t runner.Target) (result.Step, error
 	rep, err := expire.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
 
 	if !o.Cutoff.IsZero() {
-		t.Policy.Expire.OlderThan = config.Duration(time.Since(o.Cutoff).Truncate(time.Second))
+		t.Policy.Expire.OlderThan = config.Retention(time.Since(o.Cutoff).Truncate(time.Second))
 	}
 	if len(o.SnapshotIDs) == 0 {
 		rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepExpire)...)
@@ -183,10 +183,10 @@ func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 }
 
 // maxSnapshotAge returns the retention of main. The branch's own setting overrides the policy.
-func maxSnapshotAge(t runner.Target) config.Duration {
+func maxSnapshotAge(t runner.Target) config.Retention {
 	for name, ref := range branchview.Main(t.Table).Metadata().Refs() {
 		if name == table.MainBranch && ref.MaxSnapshotAgeMs != nil {
-			return config.Duration(time.UnixMilli(*ref.MaxSnapshotAgeMs).Sub(time.UnixMilli(0))) // Sub does not overflow.
+			return config.Retention(time.UnixMilli(*ref.MaxSnapshotAgeMs).Sub(time.UnixMilli(0))) // Sub does not overflow.
 		}
 	}
 	return t.Policy.Expire.OlderThan

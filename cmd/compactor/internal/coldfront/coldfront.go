@@ -12,6 +12,7 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
+	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/report"
@@ -23,12 +24,13 @@ import (
 // The flags of ColdFront's compactor. Its command line has no subcommand: it takes one table,
 // and a flag for each step other than compaction.
 const (
-	tableFlag   = "table"
-	targetFlag  = "target-size-mb"
-	expireFlag  = "expire-snapshots"
-	keepFlag    = "expire-keep-files"
-	orphansFlag = "orphans"
-	ageFlag     = "orphan-age"
+	tableFlag     = "table"
+	targetFlag    = "target-size-mb"
+	expireFlag    = "expire-snapshots"
+	retentionFlag = "expire-older-than"
+	keepFlag      = "expire-keep-files"
+	orphansFlag   = "orphans"
+	ageFlag       = "orphan-age"
 	// defaultSchema is the schema of an unqualified table name.
 	defaultSchema = "public"
 	// usage is appended to the error for a missing flag.
@@ -55,10 +57,10 @@ func Flags() []cli.Flag {
 	)
 }
 
-// keyFlags returns the ColdFront flags whose values are passed to a key unchanged.
+// keyFlags returns the ColdFront flags whose values are passed to a key.
 func keyFlags() []cmdline.KeyFlag {
 	return []cmdline.KeyFlag{
-		{Flag: "expire-older-than", Key: "defaults.expire.older_than", Usage: "with --expire-snapshots, expire snapshots older than `DURATION` (default: 168h)"},
+		{Flag: retentionFlag, Key: "defaults.expire.older_than", Usage: "with --expire-snapshots, expire snapshots older than `DURATION` (default: 168h)"},
 		{Flag: "expire-retain-last", Key: "defaults.expire.retain_last", Usage: "with --expire-snapshots, keep at least `N` snapshots (default: 1)"},
 		{Flag: ageFlag, Key: "defaults.orphans.older_than", Usage: "with --orphans, delete only files older than `DURATION` (default: 72h; at least 24h)"},
 	}
@@ -74,6 +76,13 @@ func parseSettings(c *cli.Context) ([]cmdline.Setting, error) {
 		}
 		return !cmdline.Bool(c, expireFlag)
 	})
+
+	// ColdFront's compactor takes Go's durations, in which 3m is three minutes.
+	for i, s := range settings {
+		if d, parseErr := config.ParseDuration(s.Value); s.Flag == retentionFlag && parseErr == nil {
+			settings[i].Value = config.Retention(d).String()
+		}
+	}
 
 	set := func(flag, key, value string) {
 		settings = append(settings, cmdline.Setting{Flag: flag, Key: key, Value: value})
