@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 func itoa[N int | int64](n N) string { return strconv.FormatInt(int64(n), 10) }
@@ -88,6 +89,90 @@ func TestSelect_WarnsAboutUnmatchedGlobs(t *testing.T) {
 	require.Equal(t, 2, strings.Count(r.stderr, "matches no table"), r.stderr)
 	require.Contains(t, r.stderr, `"glob":"sales.oders"`)
 	require.Contains(t, r.stderr, `"glob":"slaes.*","origin":"file `+config+`:4"`)
+}
+
+// withPolicies returns a fixture whose configuration is a copy of config with further sections.
+func withPolicies(t *testing.T, config, sections string) *fixture {
+	t.Helper()
+	content, err := os.ReadFile(config)
+	require.NoError(t, err)
+	path := filepath.Join(t.TempDir(), "compactor.yaml")
+	writeTextFile(t, path, string(content)+sections)
+	return &fixture{t: t, config: path, env: map[string]string{"COMPACTOR_CONFIG": path}}
+}
+
+func TestSelect_RejectsNamespacePatterns(t *testing.T) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	for _, ignoresCase := range []bool{false, true} {
+		config, cat := newEmbeddedCatalog(t)
+		invalid := []string{"sales", `"sales"`, "sales.", "SALES", "sales.eu", `sales."eu"`, "sales.eu."}
+		valid := []string{"sales.eu.de", "sales.dropped", "future.t", "sales*", "sales.eu*", "*.eu"}
+		if ignoresCase {
+			makeCaseInsensitive(t, config)
+			invalid = append(invalid, "Sales.EU")
+		} else {
+			valid = append(valid, "Sales.EU")
+		}
+		ctx := storetest.Context(t.Context(), cat.Store())
+		for _, name := range []string{"hr.people", "sales.items", "sales.eu.de", "sales.eu.de.orders"} {
+			tabletest.Create(ctx, t, cat.Client(), strings.Split(name, "."), tabletest.Schema())
+		}
+		tbl, err := cat.LoadTable(ctx, table.Identifier{"sales", "eu", "de", "orders"})
+		require.NoError(t, err)
+		tbl = tabletest.AppendFiles(t, tbl, 2, 1)
+
+		expireWith := func(pattern string) (results []execution) {
+			for _, tables := range []string{"--all", "hr.* sales.eu.de.*", "hr.people sales.eu.de.orders"} {
+				args := strings.Fields("expire --older-than 0 " + tables)
+				results = append(results,
+					withPolicies(t, config, "tables: [{match: '"+pattern+"', disabled: true}]").compactor(args...),
+					withPolicies(t, config, "").compactor(append(args, "--exclude", pattern)...))
+			}
+			return results
+		}
+
+		for _, pattern := range invalid {
+			for _, r := range expireWith(pattern) {
+				require.Equal(t, 2, r.code, "%s: %s", pattern, r.stderr)
+				require.Contains(t, r.stderr, "write "+strings.TrimSuffix(pattern, ".")+".* for its tables")
+			}
+		}
+		require.NoError(t, tbl.Refresh(ctx))
+		require.Len(t, tbl.Metadata().Snapshots(), 2)
+		require.Contains(t, withPolicies(t, config, "tables: [{match: sales.eu}]").compactor("doctor").stdout, "correct the entry")
+
+		for _, pattern := range valid {
+			for _, r := range expireWith(pattern) {
+				require.Zero(t, r.code, "%s: %s", pattern, r.stderr)
+			}
+		}
+		require.NoError(t, tbl.Refresh(ctx))
+		require.Len(t, tbl.Metadata().Snapshots(), 1)
+	}
+}
+
+func TestSelect_QuietExpirationWarnsAboutUnmatchedGlobs(t *testing.T) {
+	t.Parallel()
+	config, tbl := sampleTable(t, "hr.people", "scratch.a")
+	f := withPolicies(t, config, "tables: [{match: wached.*, expire: {older_than: 90d}}, {match: hr.*, disabled: true}]")
+	warnings := func(command string) int {
+		r := f.compactor(strings.Fields(command + " --all --quiet --exclude scrach.*")...)
+		require.Zero(t, r.code, r.stderr)
+		return strings.Count(r.stderr, "matches no table")
+	}
+
+	for command, want := range map[string]int{
+		"run --expire": 2, "expire": 2, "expire --log-level warn": 2, "expire --log-level error": 0, "run": 0, "compact": 0,
+	} {
+		require.Equal(t, want, warnings(command), command)
+	}
+	require.NoError(t, tbl.Refresh(t.Context()))
+	setProps(t, tbl, "compactor.expire.enabled", "true")
+	require.Equal(t, 2, warnings("run"))
+
+	r := withPolicies(t, config, "tables: [{match: '*', expire: {older_than: 90d}}]").compactor("run", "--all", "--quiet", "--expire", "--exclude", "scratch.*")
+	require.Empty(t, r.stdout+r.stderr)
 }
 
 // makeCaseInsensitive makes name lookups in an empty embedded catalog case-insensitive.

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -31,10 +33,36 @@ func matchIgnoreCase(glob, table string) bool {
 	return MatchTable(strings.ToLower(glob), strings.ToLower(table))
 }
 
-// CheckGlob returns an error if glob is malformed.
-func CheckGlob(glob string) error {
-	_, err := path.Match(toPathPattern(glob), "")
-	return err //nolint:wrapcheck // The caller names the glob.
+// IsGlob reports whether pattern contains a glob character outside double quotes.
+func IsGlob(pattern string) bool {
+	for i, part := range strings.Split(pattern, `"`) {
+		if i%2 == 0 && strings.ContainsAny(part, GlobChars) {
+			return true
+		}
+	}
+	return false
+}
+
+// ErrNamespacePattern means that a pattern names a namespace. It would leave the namespace's tables
+// without the policy or the exclusion that was meant for them.
+var ErrNamespacePattern = errors.New("names a namespace, not a table")
+
+// NamespacePatternError returns an ErrNamespacePattern that suggests the correct pattern.
+func NamespacePatternError(pattern string) error {
+	return fmt.Errorf("%s %w; write %s.* for its tables, or namespace.table", pattern, ErrNamespacePattern, strings.TrimSuffix(pattern, "."))
+}
+
+// CheckGlob returns an error if pattern is malformed, or if it has only a namespace, like
+// "sales" and "sales.eu.". Only the catalog knows whether "sales.eu" is a table.
+func CheckGlob(pattern string) error {
+	if _, err := path.Match(toPathPattern(pattern), ""); err != nil {
+		return fmt.Errorf("%q is not a glob: %w", pattern, err)
+	}
+	isOneName := pattern != "" && !IsGlob(pattern) && !strings.Contains(pattern, ".")
+	if isOneName || strings.HasSuffix(pattern, ".") {
+		return NamespacePatternError(pattern)
+	}
+	return nil
 }
 
 // toPathPattern converts a glob's quoted text to path.Match escapes.

@@ -193,7 +193,7 @@ func (c *Config) checkTables(v *Violations) {
 		if t.Match == "" {
 			v.add(label, t.Origin, "needs a match key: a table name or a glob such as sales.*")
 		} else if err := CheckGlob(t.Match); err != nil {
-			v.add(label+".match", t.Set[keyMatch], "%q is not a glob: %v", t.Match, err)
+			v.add(label+".match", t.Set[keyMatch], "%v", err)
 		}
 
 		for _, k := range policyKeys() {

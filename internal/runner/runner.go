@@ -39,6 +39,8 @@ type Runner struct {
 	DryRun   bool
 	Log      zerolog.Logger
 	Progress *progress.Sink // may be nil
+	// QuietWarnings means that Log omits warnings only because of --quiet.
+	QuietWarnings bool
 	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.
 	QuietErrors bool
 	// OnReport, if not nil, receives the full report of each call, of which the public API exposes only a part.
@@ -177,9 +179,16 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	if err := r.FindReadOnlyTables(ctx); err != nil {
 		return nil, outcome.WithCancelCause(ctx, err)
 	}
-	r.warnUnmatchedGlobs(j.selection)
+	r.warnUnmatchedGlobs(r.Log, j.selection)
 
 	tables, errs := r.runTables(ctx, j)
+
+	// A misspelled pattern can cost history. Only the reports show whether the run expires, because a
+	// table's properties can enable the step.
+	if r.QuietWarnings && slices.ContainsFunc(tables, ranExpiration) {
+		r.warnUnmatchedGlobs(r.Log.Level(zerolog.WarnLevel), j.selection)
+	}
+
 	for _, f := range j.selection.Failures {
 		err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.Err))
 		namespace := result.Table{Table: f.Name, Steps: []result.Step{}, Error: err.Error()}
@@ -205,6 +214,11 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	}
 	rep.Gone = r.Gone(j.selection, rep.Errs)
 	return rep, worst
+}
+
+// ranExpiration reports whether expiration was enabled for a table, even if no snapshot was due.
+func ranExpiration(t result.Table) bool {
+	return slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Step == result.StepExpire && !s.IsDisabled() })
 }
 
 // tableRun is the state of one table in a run.

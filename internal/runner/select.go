@@ -9,6 +9,7 @@ import (
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
@@ -36,7 +37,7 @@ func (t Tables) Validate() error {
 	}
 	for _, glob := range slices.Concat(t.Globs, t.Exclude) {
 		if err := config.CheckGlob(glob); err != nil {
-			return outcome.Usagef("%q is not a glob: %w", glob, err)
+			return outcome.Mark(outcome.ErrUsage, err)
 		}
 	}
 	return nil
@@ -62,7 +63,7 @@ type ListFailure struct {
 }
 
 // Select expands globs and --all, and removes duplicate and excluded tables. It does not check
-// that explicitly named tables exist.
+// that explicitly named tables exist. It rejects an exclusion or a tables entry that names a namespace.
 func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	s := Selection{Tables: tables}
 	if err := tables.Validate(); err != nil {
@@ -142,7 +143,59 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	if len(s.Chosen) == 0 && len(s.Failures) == 0 {
 		return s, outcome.Usagef("--exclude leaves no table")
 	}
-	return s, nil
+	return s, r.rejectNamespacePatterns(ctx, s)
+}
+
+// rejectNamespacePatterns checks each namespace that contains a chosen table, at any depth.
+func (r *Runner) rejectNamespacePatterns(ctx context.Context, s Selection) error {
+	seen := map[string]bool{}
+	for _, ident := range s.Chosen {
+		for depth := 1; depth < len(ident); depth++ {
+			name := policyName(ident[:depth])
+			if seen[name] {
+				continue
+			}
+			seen[name] = true
+
+			if r.Config.DependsOnCase(name, s.Exclude) {
+				r.Config.IgnoreCase = r.Catalog.IsCaseInsensitive(ctx, ident)
+			}
+			if err := r.rejectPatternsOf(ctx, ident[:depth], s.Exclude); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// rejectPatternsOf returns an error if an exclusion or a tables entry is the name of ns, and no table
+// has that name. A glob such as *_tmp is valid, because it may be meant for tables that come and go.
+func (r *Runner) rejectPatternsOf(ctx context.Context, ns table.Identifier, exclude []string) error {
+	isName := func(pattern string) bool { return !config.IsGlob(pattern) && r.Config.Matches(pattern, policyName(ns)) }
+	var source, pattern string
+	if i := slices.IndexFunc(exclude, isName); i >= 0 {
+		source, pattern = "--exclude", exclude[i]
+	}
+	for _, entry := range r.Config.Tables {
+		if isName(entry.Match) {
+			source, pattern = entry.Origin.String(), entry.Match
+		}
+	}
+	if pattern == "" {
+		return nil
+	}
+
+	if parent := ns[:len(ns)-1]; len(parent) > 0 {
+		for ident, err := range r.Catalog.ListTables(ctx, parent) {
+			if err != nil && !errors.Is(err, icebergcatalog.ErrNoSuchNamespace) {
+				return fmt.Errorf("%s: check whether %s is a table as well as a namespace: %w", source, pattern, err)
+			}
+			if r.Config.Matches(pattern, policyName(ident)) {
+				return nil
+			}
+		}
+	}
+	return outcome.Usagef("%s: %w", source, config.NamespacePatternError(pattern))
 }
 
 // included returns the globs that select tables.
@@ -190,14 +243,14 @@ func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, er
 }
 
 // warnUnmatchedGlobs warns about globs that match no listed table, since they may be misspelled.
-func (r *Runner) warnUnmatchedGlobs(sel Selection) {
+func (r *Runner) warnUnmatchedGlobs(log zerolog.Logger, sel Selection) {
 	for _, glob := range sel.Exclude {
 		if !sel.matched[glob] && (sel.All || len(sel.Globs) > 0) {
-			r.Log.Warn().Str("glob", glob).Msg("--exclude matches no table")
+			log.Warn().Str("glob", glob).Msg("--exclude matches no table")
 		}
 	}
 	for _, t := range sel.unmatchedEntries(r.Config) {
-		r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
+		log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/outcome"
 )
 
 // Only namespaces that can contain a matching table are listed.
@@ -27,4 +29,11 @@ func TestSelect_PrunesNamespaces(t *testing.T) {
 	} {
 		require.Equal(t, c.want, canMatchWithin([]string{c.glob}, c.ns), "%s in %v", c.glob, c.ns)
 	}
+}
+
+// The Go API does not pass through the checks of the command line.
+func TestTables_RejectsExcludedNamespace(t *testing.T) {
+	t.Parallel()
+	require.ErrorIs(t, Tables{All: true, Exclude: []string{"sales"}}.Validate(), outcome.ErrUsage)
+	require.NoError(t, Tables{All: true, Exclude: []string{"sales*", "sales.orders", `sales."inc."`}}.Validate())
 }

@@ -135,7 +135,7 @@ type Tables struct {
 	Names   []table.Identifier // the levels of the namespace and then the name, such as {"sales", "orders"}
 	Globs   []string           // such as "sales.*"; each must match a table
 	All     bool               // every table in the catalog
-	Exclude []string           // globs
+	Exclude []string           // names or globs of tables; for a namespace, write "sales.*"
 }
 
 // RunOptions configures [Maintainer.Run], like the flags of "compactor run". A zero field leaves the choice to the policy.

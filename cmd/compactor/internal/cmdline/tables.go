@@ -2,7 +2,6 @@ package cmdline
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
@@ -44,7 +43,7 @@ func parseTable(arg string) ([]string, error) {
 
 // ParseSingleTable is like parseTable but rejects globs.
 func ParseSingleTable(arg string) ([]string, error) {
-	if isGlob(arg) {
+	if config.IsGlob(arg) {
 		return nil, outcome.Usagef("TABLE %q is a glob, which this command does not accept; use namespace.table, and double-quote names that contain *, ? or [", arg)
 	}
 	return parseTable(arg)
@@ -81,11 +80,10 @@ func MaxDeletesFlag() cli.Flag {
 func SelectTables(c *cli.Context) (maintenance.Tables, error) {
 	s := maintenance.Tables{All: Bool(c, "all")}
 	for _, arg := range c.StringSlice("exclude") {
-		glob, err := parseGlob(arg)
-		if err != nil {
+		if err := checkGlob(arg); err != nil {
 			return s, outcome.Usagef("--exclude: %w", err)
 		}
-		s.Exclude = append(s.Exclude, glob)
+		s.Exclude = append(s.Exclude, arg)
 	}
 
 	args := c.Args().Slice()
@@ -97,7 +95,7 @@ func SelectTables(c *cli.Context) (maintenance.Tables, error) {
 	}
 
 	for _, arg := range args {
-		if !isGlob(arg) {
+		if !config.IsGlob(arg) {
 			ident, err := parseTable(arg)
 			if err != nil {
 				return s, err
@@ -105,39 +103,26 @@ func SelectTables(c *cli.Context) (maintenance.Tables, error) {
 			s.Names = append(s.Names, ident)
 			continue
 		}
-		glob, err := parseGlob(arg)
-		if err != nil {
+		if err := checkGlob(arg); err != nil {
 			return s, err
 		}
-		s.Globs = append(s.Globs, glob)
+		s.Globs = append(s.Globs, arg)
 	}
 	return s, nil
 }
 
-// isGlob reports whether arg contains a glob character outside double quotes.
-func isGlob(arg string) bool {
-	for i, part := range strings.Split(arg, `"`) {
-		if i%2 == 0 && strings.ContainsAny(part, config.GlobChars) {
-			return true
-		}
-	}
-	return false
-}
-
-// parseGlob validates a glob that matches namespace.table.
-func parseGlob(arg string) (string, error) {
-	if _, err := splitTable(arg); err != nil {
-		return "", err
-	}
+// checkGlob validates a glob that matches namespace.table.
+func checkGlob(arg string) error {
 	if err := config.CheckGlob(arg); err != nil {
-		return "", outcome.Usagef("TABLE %q is not a glob: %w", arg, err)
+		return outcome.Mark(outcome.ErrUsage, err)
 	}
-	return arg, nil
+	_, err := splitTable(arg)
+	return err
 }
 
 // SelectOneTable is SelectTables for a command that takes exactly one name.
 func SelectOneTable(c *cli.Context) (maintenance.Tables, error) {
-	if c.Args().Len() != 1 || isGlob(c.Args().First()) {
+	if c.Args().Len() != 1 || config.IsGlob(c.Args().First()) {
 		return maintenance.Tables{}, outcome.Usagef("%s requires the name of exactly one TABLE", c.Command.Name)
 	}
 	return SelectTables(c)

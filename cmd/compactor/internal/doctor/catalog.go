@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -95,7 +96,9 @@ func (d *doctor) checkTableEntries(ctx context.Context) {
 	defer cancel()
 
 	unmatched, err := d.setup.UnmatchedEntries(ctx)
-	if err != nil {
+	if errors.Is(err, config.ErrNamespacePattern) {
+		d.add(componentCatalog, "policies", Error, err.Error(), "correct the entry")
+	} else if err != nil {
 		d.add(componentCatalog, "policies", Warning, "cannot check the tables entries: "+err.Error(),
 			"check that these credentials can list the tables, or raise --timeout")
 	}

@@ -85,6 +85,7 @@ func Open(c *cli.Context, env cmdline.Env, opts Options) (_ *Session, err error)
 	}
 	s.Log = log.With().Str("run_id", r.RunID).Logger()
 	r.Log = s.Log
+	r.QuietWarnings = quiet && cmdline.FlagContext(c, "log-level") == nil
 	if opts.HasBudget && r.Progress == nil {
 		r.Progress = progress.New(progress.Options{Quiet: quiet, Log: s.Log})
 	}
