@@ -1,9 +1,12 @@
 package main
 
 import (
+	"encoding/json"
 	"maps"
 	"net/http"
+	"os"
 	"path"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -140,7 +143,78 @@ func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 		f.nameOf(skippedTable): 3, f.nameOf(locked): 10, f.nameOf(largeMetadata): 1, f.nameOf(longFilter): 2, f.nameOf(largeHint): 1,
 	}, codes)
 
-	require.Contains(t, r.stdout, "--memory 288MiB")
-	require.Zero(t, at(largeMetadata).runOnTable("run", "--memory", "288MiB").code)
+	require.Contains(t, r.stdout, "raise --memory from 256MiB to 320MiB")
+	require.Zero(t, at(largeMetadata).runOnTable("run", "--memory", "320MiB").code)
 	f.checkRows(largeMetadata, 1)
+}
+
+// prependHistory gives the only snapshot of a local table ancestors at the given interval. They share its files.
+func prependHistory(t *testing.T, tbl *table.Table, count int, interval time.Duration) {
+	t.Helper()
+	snapshots := make([]table.Snapshot, count+1)
+	log := make([]table.SnapshotLogEntry, count+1)
+	for i := range snapshots {
+		s := *tbl.CurrentSnapshot()
+		s.SnapshotID -= int64(count - i)
+		s.TimestampMs -= int64(count-i) * interval.Milliseconds()
+		s.SequenceNumber = int64(i + 1)
+		if i > 0 {
+			s.ParentSnapshotID = new(s.SnapshotID - 1)
+		}
+		snapshots[i] = s
+		log[i] = table.SnapshotLogEntry{SnapshotID: s.SnapshotID, TimestampMs: s.TimestampMs}
+	}
+
+	file := strings.TrimPrefix(tbl.MetadataLocation(), "file://")
+	raw, err := os.ReadFile(file)
+	require.NoError(t, err)
+	var doc map[string]json.RawMessage
+	require.NoError(t, json.Unmarshal(raw, &doc))
+	for key, value := range map[string]any{"snapshots": snapshots, "snapshot-log": log, "last-sequence-number": count + 1} {
+		doc[key], err = json.Marshal(value)
+		require.NoError(t, err)
+	}
+	raw, err = json.Marshal(doc)
+	require.NoError(t, err)
+	writeTextFile(t, file, string(raw))
+}
+
+func TestSchedule_PrintedCommandShortensLongHistory(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	for _, c := range []struct {
+		snapshots int
+		want      string
+	}{
+		{22_000, `from 320MiB, which 2 concurrent tables share, to \d+MiB; .* --memory 320MiB`}, // The table fits alone.
+		{36_000, `--memory [45]\d\dMiB`},
+	} {
+		config, tbl := sampleTable(t, "watched.empty")
+		rows := tabletest.Rows(t, tbl)
+		prependHistory(t, tbl, c.snapshots, 12*time.Hour)
+		config = withPolicies(t, config, "defaults: {expire: {enabled: true, older_than: 7d}}").config
+		f := &fixture{t: t}
+		flags := []string{"--config", config, "--all", "--parallel=2", "--memory=320MiB", "--quiet"}
+
+		r := f.start(append([]string{"expire", "--older-than=90d"}, flags...)...).result(10 * time.Minute)
+		require.Contains(t, r.stdout, "raise --memory from 320MiB")
+		require.NotContains(t, r.stdout, "compactor expire", "that command would retain less")
+
+		scheduled := append([]string{"run"}, flags...)
+		r = f.start(scheduled...).result(10 * time.Minute)
+		require.Equal(t, 1, r.code, r.stdout+r.stderr)
+		require.Regexp(t, c.want, r.stdout)
+
+		printed := regexp.MustCompile(`compactor (expire .*)`).FindStringSubmatch(r.stdout)[1]
+		r = f.start(strings.Fields(printed)...).result(10 * time.Minute)
+		require.Zero(t, r.code, r.stdout+r.stderr)
+		require.NoError(t, tbl.Refresh(t.Context()))
+		require.Len(t, tbl.Metadata().Snapshots(), 15, "the job's retention of 7 days applies")
+
+		r = f.start(scheduled...).result(10 * time.Minute)
+		require.Zero(t, r.code, r.stdout+r.stderr)
+		require.NoError(t, tbl.Refresh(t.Context()))
+		require.Len(t, tabletest.Files(t, tbl), 1)
+		require.Equal(t, rows, tabletest.Rows(t, tbl))
+	}
 }

@@ -87,6 +87,11 @@ func RequestLimit(memory int64) int { return int(min(parallel.Requests, memory/r
 // ReservedMemory returns the part of the budget that is unavailable to the rewriter.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
 
+// totalFor returns the budget from which Divide gives perTable bytes to each concurrent table.
+func (b *Budget) totalFor(perTable int64) int64 {
+	return (perTable-BaseMemory)*int64(b.ParallelTables) + BaseMemory
+}
+
 // Divide divides memory evenly among concurrent tables, counting BaseMemory only once.
 func (b *Budget) Divide(tables int, log zerolog.Logger) {
 	available := b.Memory - BaseMemory

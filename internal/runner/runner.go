@@ -39,6 +39,8 @@ type Runner struct {
 	DryRun   bool
 	Log      zerolog.Logger
 	Progress *progress.Sink // may be nil
+	// ConfigFlag is the value of --config, if any, for suggested commands.
+	ConfigFlag string
 	// QuietWarnings means that Log omits warnings only because of --quiet.
 	QuietWarnings bool
 	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
 )
 
 // maxTableAge is how long steps that find no work pass a loaded table on to the next step. That table
@@ -62,7 +63,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			break
 		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
-			fail(err)
+			fail(r.explainReadLimit(err, out.Table, j))
 			break
 		}
 		if tgt.Table == nil {
@@ -114,6 +115,35 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	}
 	stepTarget.endAttempt(ctx, state)
 	return out, errs
+}
+
+// explainReadLimit restates a load error in terms of the whole run's memory, if the metadata is too large.
+func (r *Runner) explainReadLimit(err error, name string, j Job) error {
+	tooLarge, ok := errors.AsType[store.ReadLimitError](err)
+	if !ok {
+		return err
+	}
+
+	total := r.Budget.totalFor(r.Budget.Memory)
+	mebibytes := func(bytes int64) string { return fmt.Sprintf("%dMiB", (bytes+1<<19)>>20) }
+	limit := mebibytes(total)
+	if r.Budget.ParallelTables > 1 {
+		limit += fmt.Sprintf(", which %d concurrent tables share,", r.Budget.ParallelTables)
+	}
+	err = fmt.Errorf("load table %s: its metadata of %s is %w; raise --memory from %s to %s",
+		name, textfmt.Bytes(tooLarge.Size), store.ErrReadLimit, limit, mebibytes(r.Budget.totalFor(tooLarge.Memory())))
+
+	// The suggested command must apply the retention of this run. Unlike the command of a single
+	// step, run has no flags for it.
+	if j.Explicit {
+		return err
+	}
+	command := "compactor expire"
+	if r.ConfigFlag != "" {
+		command += " --config " + textfmt.ShellQuote(r.ConfigFlag)
+	}
+	return fmt.Errorf("%w; or, if the table's old snapshots may expire, run in the same environment: %s --memory %s %s",
+		err, command, mebibytes(max(total, tooLarge.Memory())), textfmt.ShellQuote(name))
 }
 
 // SelfLoading is an Operation that can work on a table that the catalog fails to load.

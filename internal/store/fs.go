@@ -149,7 +149,7 @@ func (f *FS) ReadDated(name string) (data []byte, modTime time.Time, err error) 
 		return nil, modTime, PathError("stat", name, err)
 	}
 	if info.Size() > ReadLimit(f.ctx) {
-		return nil, modTime, PathError("read", name, readLimitError(info.Size()))
+		return nil, modTime, PathError("read", name, ReadLimitError{info.Size()})
 	}
 
 	if w, ok := file.(interface{ TakeCachedContent() ([]byte, bool) }); ok {

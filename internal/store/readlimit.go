@@ -24,10 +24,21 @@ const (
 // ErrReadLimit means that a document is larger than its reader allows.
 var ErrReadLimit = errors.New("too large to read into memory")
 
-func readLimitError(size int64) error {
-	return fmt.Errorf("%s is %w; it needs --memory %dMiB per concurrent table",
-		textfmt.Bytes(size), ErrReadLimit, (size>>20+1)*MetadataExpansion)
+// ReadLimitError is an ErrReadLimit with the size of the document in bytes.
+type ReadLimitError struct{ Size int64 }
+
+// Memory returns a budget in bytes that suffices for the document's table, even after the document
+// has grown by an eighth. Writers keep committing until someone reads the error.
+func (e ReadLimitError) Memory() int64 {
+	mebibytes := (e.Size+e.Size/8)>>20 + 1
+	return mebibytes * MetadataExpansion << 20
 }
+
+func (e ReadLimitError) Error() string {
+	return fmt.Sprintf("%s is %v; raise --memory to %dMiB times --parallel", textfmt.Bytes(e.Size), ErrReadLimit, e.Memory()>>20)
+}
+
+func (ReadLimitError) Unwrap() error { return ErrReadLimit }
 
 type readLimitKey struct{}
 
@@ -61,5 +72,5 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 		return data, err //nolint:wrapcheck // The caller names the document.
 	}
 	rest, _ := io.CopyN(io.Discard, r, maxCountedBytes) // After an error, the size is a lower bound.
-	return nil, readLimitError(limit + 1 + rest)
+	return nil, ReadLimitError{limit + 1 + rest}
 }

@@ -66,6 +66,7 @@ func Open(c *cli.Context, env cmdline.Env, opts Options) (_ *Session, err error)
 		QuietErrors: !wantsFullLog(c) && isSameDestination(env.Stdout, env.Stderr),
 		TestHook:    env.TestHook,
 	}
+	r.ConfigFlag, _ = cmdline.String(c, "config")
 	s := &Session{Env: env, Runner: r}
 	defer func() {
 		if err != nil {
