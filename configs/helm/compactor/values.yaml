@@ -15,7 +15,9 @@ imagePullSecrets: []
 #     catalog: {type: rest, uri: http://lakekeeper:8181/catalog, warehouse: lake}
 #     storage: {s3: {endpoint: http://minio:9000, region: us-east-1, url_style: path}}
 #     claim: {mode: advisory} # Required, so that a missing secret cannot disable the claim.
-#     defaults: {expire: {enabled: true, older_than: 7d}} # Table properties override defaults.
+#     # Required, so that nothing is deleted unasked. Table properties override defaults.
+#     # "enabled: false" opts out, but metadata grows until something expires snapshots.
+#     defaults: {expire: {enabled: true, older_than: 7d}, orphans: {enabled: true}}
 config: {}
 
 # Name of a Secret with environment variables such as COMPACTOR_CLAIM_POSTGRES

@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/robfig/cron/v3"
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 )
 
@@ -149,4 +150,27 @@ func TestCronLine(t *testing.T) {
 		require.Zero(t, status, out)
 	}
 	require.Equal(t, []string{"run", "check"}, commands)
+}
+
+func TestSchedules_AgreeOnRetention(t *testing.T) {
+	for _, path := range []string{"README.md", "configs/cron/compactor", "configs/systemd/compactor.service", "docs/guides/schedule.md"} {
+		content := readFile(t, path)
+		commands := regexp.MustCompile(`compactor run .*--max-duration`).FindAllString(content, -1)
+		require.NotEmpty(t, commands, path)
+		for _, command := range commands {
+			require.Contains(t, command, "--expire --orphans", path)
+		}
+		require.Regexp(t, `older_than.*: 7d`, content, path)
+		require.NotContains(t, content, "EXPIRE_OLDER_THAN=", "the variable would override tables entries")
+	}
+
+	rendered, err := render(t, "compactor", guideValues(t, "schedule.md"))
+	require.NoError(t, err)
+	var want struct{ Defaults any }
+	require.NoError(t, yaml.Unmarshal([]byte(retention), &want))
+	for _, configMap := range ofType[*corev1.ConfigMap](append(rendered, decodeObjects(t, readFile(t, "configs/kubernetes/config.yaml"))...)) {
+		var got struct{ Defaults any }
+		require.NoError(t, yaml.Unmarshal([]byte(configMap.Data["compactor.yaml"]), &got))
+		require.Equal(t, want, got)
+	}
 }

@@ -25,8 +25,11 @@ func tempFile(t *testing.T, content string) string {
 	return path
 }
 
+// retention is the policy of every shipped schedule.
+const retention = "defaults: {expire: {enabled: true, older_than: 7d}, orphans: {enabled: true}}"
+
 // requiredValues holds the values that every installation must set.
-const requiredValues = "config: {catalog: {type: rest, uri: 'https://lake.example/catalog', warehouse: lake}, claim: {mode: advisory}}\n"
+const requiredValues = "config: {catalog: {type: rest, uri: 'https://lake.example/catalog', warehouse: lake}, claim: {mode: advisory}, " + retention + "}\n"
 
 // render runs "helm template" with the given values.
 func render(t *testing.T, release, values string, flags ...string) ([]runtime.Object, error) {
@@ -63,6 +66,25 @@ func TestChart_Defaults(t *testing.T) {
 	require.Equal(t, "compactor:"+releaseVersion(t), c.Image)
 	require.Equal(t, "compactor", c.EnvFrom[0].SecretRef.Name)
 	require.Len(t, ofType[*networkingv1.NetworkPolicy](all), 1)
+}
+
+func TestChart_RequiresRetention(t *testing.T) {
+	for defaults, isValid := range map[string]bool{
+		"null": false,
+		"{expire: {enabled: true, older_than: 7d}}":                           false,
+		"{expire: {older_than: 7d}, orphans: {enabled: true}}":                false,
+		"{expire: {enabled: true}, orphans: {enabled: true}}":                 false,
+		"{expire: {enabled: true, older_than: ''}, orphans: {enabled: true}}": false,
+		"{expire: {enabled: true, older_than: 0}, orphans: {enabled: false}}": true,
+		"{expire: {enabled: false}, orphans: {enabled: false}}":               true,
+	} {
+		_, err := render(t, "compactor", strings.Replace(requiredValues, retention, "defaults: "+defaults, 1))
+		if isValid {
+			require.NoError(t, err, defaults)
+		} else {
+			require.ErrorContains(t, err, strings.TrimPrefix(retention, "defaults: "), defaults)
+		}
+	}
 }
 
 // Each pod's completion index selects its shard.
@@ -178,7 +200,7 @@ networkPolicy: {enabled: false}
 config:
   catalog: {type: rest, uri: "https://lake.example/catalog", warehouse: lake}
   claim: {mode: advisory}
-  defaults: {compact: {target_file_size: 64MiB, max_files_to_rewrite: 12000000}}
+  defaults: {compact: {target_file_size: 64MiB, max_files_to_rewrite: 12000000}, expire: {enabled: false}, orphans: {enabled: false}}
 jobs:
   check: null
   hourly: {schedule: "@hourly", args: [compact, "stream.*"], resources: {limits: {memory: 4Gi}}, timeZone: Europe/Berlin}
@@ -240,7 +262,8 @@ func TestChart_RejectsLongName(t *testing.T) {
 }
 
 func TestChart_GuideShardsOwnTheirCompaction(t *testing.T) {
-	const config = "config: {catalog: {type: rest, uri: 'https://lake.example', warehouse: lake}, claim: {mode: none}, tables: [{match: '*', compact: {enabled: true}}]}\n"
+	const config = "config: {catalog: {type: rest, uri: 'https://lake.example', warehouse: lake}, claim: {mode: none}, " + retention +
+		", tables: [{match: '*', compact: {enabled: true}}]}\n"
 	all, err := render(t, "compactor", config+guideValues(t, "distributed.md"))
 	require.NoError(t, err)
 
@@ -272,6 +295,6 @@ func TestChart_RejectsSecrets(t *testing.T) {
 		require.NotContains(t, err.Error(), "hush")
 	}
 
-	_, err := render(t, "compactor", "config: {claim: {mode: none}, catalog: {uri: 'postgresql://u@h:5432/d', token_file: /t}}")
+	_, err := render(t, "compactor", "config: {claim: {mode: none}, catalog: {uri: 'postgresql://u@h:5432/d', token_file: /t}, "+retention+"}")
 	require.NoError(t, err)
 }

@@ -43,6 +43,17 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end }}
 
+{{/* Fails unless config.defaults decides on expiration, its retention and orphan removal. */}}
+{{- define "compactor.requireRetention" -}}
+{{- $expire := .expire | default dict }}
+{{- $orphans := .orphans | default dict }}
+{{- $isDecided := and (kindIs "bool" $expire.enabled) (kindIs "bool" $orphans.enabled) }}
+{{- $lacksAge := and $expire.enabled (has (toString $expire.older_than) (list "" "<nil>")) }}
+{{- if or (not $isDecided) $lacksAge }}
+  {{- fail "config.defaults must set the retention, such as {expire: {enabled: true, older_than: 7d}, orphans: {enabled: true}}; to opt out of a step, set enabled: false" }}
+{{- end }}
+{{- end }}
+
 {{/* Fails if the values redefine a part of the pod that the chart sets. */}}
 {{- define "compactor.rejectReserved" -}}
 {{- range $label, $_ := pick (.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}

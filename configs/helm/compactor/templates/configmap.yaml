@@ -2,6 +2,7 @@
   {{- fail "config.claim.mode is required: choose advisory (one PostgreSQL server), bakery (several), coldfront (ColdFront tables), file (a shared directory) or none (no lock)" }}
 {{- end }}
 {{- include "compactor.rejectSecrets" (dict "path" "config" "values" .Values.config) }}
+{{- include "compactor.requireRetention" (.Values.config.defaults | default dict) }}
 {{- /* Any other compaction of a sharded job's table would discard the shards' work. The last entry wins. */}}
 {{- $config := deepCopy .Values.config }}
 {{- range .Values.jobs }}
