@@ -49,7 +49,7 @@ type Config struct {
 	Memory  int64 // bytes for Committer.CheckMetadata; 0 means a default
 
 	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
-	// validation, as ColdFront's do. See Rewrite.
+	// validation, as ColdFront's do. A round then yields to them at once, whatever MaxHold is. See also Rewrite.
 	StaleWriters bool
 	// AwaitsPublishing skips the step while a commit to main would keep a branch from being published.
 	AwaitsPublishing bool

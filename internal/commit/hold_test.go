@@ -94,6 +94,32 @@ func TestYield_OnlyToAWaitingWriter(t *testing.T) {
 	}
 }
 
+func TestYield_AtOnceToAStaleWriter(t *testing.T) {
+	for _, maxHold := range []time.Duration{0, 15 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var stall func()
+			f := steptest.New(t, onFirstWrite(".parquet", &stall))
+			rows := tabletest.Rows(t, f.CreateWithFiles(6))
+			f.Commit.MaxHold = maxHold
+			f.Commit.StaleWriters = true
+			stall = func() {
+				<-time.After(5 * time.Second) // On the fake clock.
+				assert.True(t, f.Claim.IsHeld(), "nobody waits")
+
+				f.Claim.SetContended(true)
+				<-time.After(time.Second / 4)
+				assert.False(t, f.Claim.IsHeld())
+				f.Claim.SetContended(false)
+			}
+
+			rep, err := f.Apply(maintenance.CompactOptions{})
+			require.NoError(t, err)
+			require.Equal(t, 6, rep.Rewritten.FilesIn)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
 // The writer that received the claim commits. That causes no conflict, whichever stage the round was in.
 func TestYield_ReloadsAndRebases(t *testing.T) {
 	for _, suffix := range []string{".parquet", ".avro"} {

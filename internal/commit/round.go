@@ -210,13 +210,16 @@ func (r *Round) acquire(finishing bool) error {
 	r.holds++
 
 	r.hold = newHold(r.stepCtx, claim, c.Log, r.cancelWork)
-	if c.cfg.MaxHold > 0 {
-		limit := max(c.cfg.MaxHold, r.commitHold)
-		select {
-		case <-r.backoffs: // It was before this hold.
-		default:
-		}
-		r.hold.yieldAfter(limit, r.backoffs)
+	select {
+	case <-r.backoffs: // It was before this hold.
+	default:
+	}
+	switch {
+	case c.cfg.StaleWriters && !finishing:
+		// Writers that queue together have read the same snapshot, so their updates of one row would duplicate it.
+		r.hold.yieldAfter(r.commitHold, r.backoffs)
+	case c.cfg.MaxHold > 0:
+		r.hold.yieldAfter(max(c.cfg.MaxHold, r.commitHold), r.backoffs)
 	}
 	return nil
 }
