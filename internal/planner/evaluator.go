@@ -11,6 +11,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
 )
@@ -25,6 +26,7 @@ const reasonDuplicate = "the snapshot lists the data file more than once, so rew
 type evaluator struct {
 	snapshot   *snapshot.Snapshot
 	options    Options
+	sorting    sortorder.Sorting
 	specs      manifest.Specs
 	schema     *iceberg.Schema
 	properties iceberg.Properties
@@ -56,14 +58,24 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 
+	m.lacksLayout = m.small && lacksOrder(e, v.sorting)
+
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
-	m.lacksLayout = v.properties[property.ColdFrontSortKey] != "" && !isOutput(e)
-	if m.lacksLayout {
+	if v.properties[property.ColdFrontSortKey] != "" && !isOutput(e) {
+		m.lacksLayout = true
 		limit := int64(v.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
 		m.longRowGroups = limit > 0 && e.File.Count()/int64(max(1, len(e.File.SplitOffsets()))) > limit
 	}
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
+}
+
+// lacksOrder reports whether an order is declared that a writer's file is not known to have. Sorting it speeds up
+// lookups, which [ReadCost] does not count.
+func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
+	id := e.File.SortOrderID()
+	isSorted := id != nil && *id == declared.ID && *id != table.UnsortedSortOrderID
+	return len(declared.Keys) > 0 && !isSorted && !isOutput(e)
 }
 
 // highestDeleteRatio returns the ratio that came closest to Options.DeleteRatioThreshold.

@@ -64,8 +64,8 @@ type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
 	overlaps                     bool // selected because it overlaps too many files
-	lacksLayout                  bool // not known to have the layout that coldfront.sort-key requires
-	longRowGroups                bool // known to lack it, which justifies a rewrite of this file alone
+	lacksLayout                  bool // not known to have the declared order, or the layout that coldfront.sort-key requires
+	longRowGroups                bool // known to lack ColdFront's layout, which justifies a rewrite of this file alone
 
 	span rowsort.Range // in the group's order; the entries of a later snapshot do not have it
 }
@@ -162,7 +162,7 @@ func (g *Group) evaluate() string {
 	}
 }
 
-// pays reports whether rewriting g makes scans enough cheaper, or establishes the layout that ColdFront asks for.
+// pays reports whether rewriting g makes scans enough cheaper, or establishes a declared layout.
 func (g Group) pays() bool {
 	cost := ReadCost{Files: int64(len(g.Files)), Bytes: g.Bytes, Rows: g.Rows}
 	cost.DeletedRows = int64(float64(g.Rows) * Ratio(g.Bytes-g.OutputBytes, g.Bytes))

@@ -67,7 +67,7 @@ type Options struct {
 	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
 	MinInputFiles int
 	// RequireGain rewrites files for their size only if that lowers their [ReadCost.Scan] by about a tenth. Splitting
-	// a file never does.
+	// a file never does. Small files that may lack the declared order are exempt.
 	RequireGain bool `json:",omitempty"`
 	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 limits only
 	// unconverted equality delete files: to one per 4 MiB of the data that they apply to, at least 20 and at most 1000.

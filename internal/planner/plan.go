@@ -104,7 +104,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p.Unused = s.Unused
 	p.Malformed = s.Malformed
 	p.files = &evaluator{
-		snapshot: s, options: r.Options, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties(),
+		snapshot: s, options: r.Options, sorting: r.Sorting, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties(),
 		addedAt: snapshot.AddedAt(tbl), commits: history.ByID(tbl.Metadata().Snapshots()),
 	}
 	return p

@@ -2,10 +2,16 @@ package planner
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/parquet/rowsort"
 )
 
 func TestQuietPartition_LosesDeletedRows(t *testing.T) {
@@ -45,6 +51,52 @@ func TestPlan_RewritesOnlyForAGain(t *testing.T) {
 			}
 			r.commit(quietPeriod)
 			require.Equal(t, want, r.run(), name)
+		}
+	}
+}
+
+func TestPlan_AppliesDeclaredOrderToMediumFiles(t *testing.T) {
+	const third = replayTarget / 3
+	for name, c := range map[string]struct {
+		tableIsSorted               bool
+		sortBy, clusterBy, strategy string
+		size                        int64
+		suffix                      string
+		orderID                     int
+		want                        int // rewritten files
+	}{
+		"the table's order":        {tableIsSorted: true, size: third, want: 6},
+		"the policy's order":       {sortBy: "id", size: third, want: 6},
+		"clustering":               {clusterBy: "id, s", size: third, want: 6},
+		"sorted in another order":  {tableIsSorted: true, sortBy: "id DESC", size: third, orderID: 1, want: 6},
+		"sorted by the writer":     {tableIsSorted: true, size: third, orderID: 1},
+		"earlier outputs":          {sortBy: "id", size: third, suffix: MergedSuffix},
+		"full-size files":          {tableIsSorted: true, size: replayTarget},
+		"the order is not applied": {tableIsSorted: true, strategy: sortorder.StrategyBinpack, size: third},
+		"no order":                 {size: third},
+	} {
+		r := newReplay(t, false)
+		r.options.SortBy = c.sortBy
+		r.options.ClusterBy = c.clusterBy
+		r.options.Strategy = c.strategy
+		if c.tableIsSorted {
+			order, err := table.NewSortOrder(1, []table.SortField{
+				{SourceIDs: []int{1}, Transform: iceberg.IdentityTransform{}, Direction: table.SortASC, NullOrder: table.NullsFirst},
+			})
+			require.NoError(t, err)
+			r.meta, err = table.NewMetadata(idStringSchema, new(r.meta.PartitionSpec()), order, r.meta.Location(), nil)
+			require.NoError(t, err)
+		}
+
+		r.commit(0)
+		for range 6 {
+			e := r.add(iceberg.EntryContentData, "0", c.suffix, c.size/rowBytes, func(b *iceberg.DataFileBuilder) { b.SortOrderID(c.orderID) })
+			e.Ranges = slices.Repeat([]rowsort.Range{{Low: "0", High: "9999", Known: true}}, 1+strings.Count(c.clusterBy, ","))
+		}
+		require.Equal(t, c.want, r.run(), name)
+		if c.clusterBy == "" { // The outputs of a replay have one range.
+			r.commit(quietPeriod)
+			require.Zero(t, r.run(), name)
 		}
 	}
 }
