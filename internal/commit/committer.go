@@ -51,7 +51,7 @@ type Config struct {
 	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
 	// validation, as ColdFront's do. A round then yields to them at once, whatever MaxHold is. See also Rewrite.
 	StaleWriters bool
-	// AwaitsPublishing skips the step while a commit to main would keep a branch from being published.
+	// AwaitsPublishing skips the step while a commit to main would keep a branch or a staged snapshot from being published.
 	AwaitsPublishing bool
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout

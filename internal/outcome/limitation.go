@@ -21,7 +21,7 @@ const (
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
 
-	LimitationUnpublishedBranch  Limitation = "unpublished-branch"  // main may soon be fast-forwarded to a branch
+	LimitationUnpublishedBranch  Limitation = "unpublished-branch"  // main may soon be fast-forwarded to a branch or a staged snapshot
 	LimitationUnregisteredCommit Limitation = "unregistered-commit" // storage has one commit that the catalog lacks
 	LimitationSharedLocation     Limitation = "shared-location"     // another table stores its own files in the location
 )

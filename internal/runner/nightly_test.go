@@ -1,6 +1,7 @@
 package runner_test
 
 import (
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -107,6 +108,71 @@ func TestUnpublishedBranch_PostponesMain(t *testing.T) {
 
 		endWait(h)
 		require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status, name)
+	}
+}
+
+func TestLevelBranch_PostponesMainOnlyForWAP(t *testing.T) {
+	t.Parallel()
+	set := func(key, value string) func(hintedTable) {
+		return func(h hintedTable) { h.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{key: value})) }
+	}
+	for name, endWait := range map[string]func(hintedTable){
+		"dropped":            func(h hintedTable) { h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch)) },
+		"left behind":        func(h hintedTable) { h.AppendToBranch(table.MainBranch, 20) },
+		"a tag":              func(h hintedTable) { h.PointRef(steptest.AuditBranch, table.TagRef, table.MainBranch) },
+		"WAP is off":         set("write.wap.enabled", "false"),
+		"the printed advice": set("compactor.branch", steptest.AuditBranch),
+	} {
+		h := newBranchedTable(t)
+		set("write.wap.enabled", "true")(h)
+		h.wait(30 * 24 * time.Hour)
+		rep := h.run()[result.StepCompact]
+		require.Equal(t, outcome.LimitationUnpublishedBranch, rep.Limitation, name)
+		require.Contains(t, rep.Reason, "compactor.branch="+steptest.AuditBranch, name)
+
+		endWait(h)
+		require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status, name)
+	}
+}
+
+func TestStagedSnapshot_PostponesMainWhileItNeedsTheHead(t *testing.T) {
+	t.Parallel()
+	type summary = map[string]any
+	write := func(h hintedTable, branch string, s summary) {
+		h.AppendToBranch(branch, 10)
+		h.EditMetadata(func(meta map[string]any) {
+			snapshots := meta["snapshots"].([]any)
+			maps.Copy(snapshots[len(snapshots)-1].(map[string]any)["summary"].(summary), s)
+		})
+	}
+	update := summary{"operation": "overwrite", "wap.id": "a"}
+	dynamic := summary{"operation": "overwrite", "wap.id": "a", "replace-partitions": "true"}
+
+	for name, c := range map[string]struct {
+		staged, nextOnMain summary
+		age                time.Duration
+		waits              bool
+	}{
+		"update":                      {staged: update, age: 72 * time.Hour, waits: true},
+		"delete":                      {staged: summary{"operation": "delete", "wap.id": "a"}, waits: true},
+		"overtaken dynamic overwrite": {staged: dynamic, nextOnMain: summary{}, waits: true},
+		"published dynamic overwrite": {staged: dynamic, nextOnMain: summary{"published-wap-id": "a"}},
+		"overtaken update":            {staged: update, nextOnMain: summary{}},
+		"abandoned update":            {staged: update, age: 96 * time.Hour},
+		"append":                      {staged: summary{"wap.id": "a"}},
+		"rolled back":                 {staged: summary{"operation": "overwrite"}},
+	} {
+		h := newBranchedTable(t)
+		write(h, steptest.AuditBranch, c.staged)
+		h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch))
+		if c.nextOnMain != nil {
+			write(h, table.MainBranch, c.nextOnMain)
+		}
+		h.wait(c.age)
+
+		rep := h.run()[result.StepCompact]
+		require.Equal(t, c.waits, rep.Limitation == outcome.LimitationUnpublishedBranch, name)
+		require.Equal(t, c.waits, rep.Rewritten.FilesIn == 0, name)
 	}
 }
 

@@ -48,3 +48,43 @@ func TestSpark_MaintainedBranch(t *testing.T) {
 	h.spark("t", fmt.Sprintf("CALL lake.system.fast_forward('%s', 'main', 'audit')", h.table("t")))
 	require.Equal(t, read("t.branch_audit", lineage), read("t", lineage))
 }
+
+// Spark publishes on three days in a row. Scheduled runs have work during each audit, and after it.
+func TestSpark_WriteAuditPublish(t *testing.T) {
+	const load = "INSERT INTO {t} SELECT id, 0 FROM range(%d, %d, 1, 6)"
+	for name, c := range map[string]struct {
+		properties, change string
+		usesBranch         bool
+		isCompacted        bool
+	}{
+		"branch":            {usesBranch: true},
+		"maintained branch": {usesBranch: true, properties: ", 'compactor.branch'='audit'", isCompacted: true},
+		"staged update":     {change: "UPDATE {t} SET v = v + 1 WHERE id = 0", isCompacted: true},
+		"staged overwrite":  {change: "INSERT OVERWRITE {t} SELECT /*+ REPARTITION(6) */ id, if(id = 0, v + 1, v) FROM {t}", isCompacted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarness(t)
+			reset := func() { h.spark("t", "RESET spark.wap.branch", "RESET spark.wap.id") }
+			defer reset()
+			h.spark("t", "CREATE TABLE {t} (id BIGINT, v INT) USING iceberg TBLPROPERTIES ('write.wap.enabled'='true'"+c.properties+")", fmt.Sprintf(load, 0, 60))
+
+			for day := 1; day <= 3; day++ {
+				publish := fmt.Sprintf("CALL lake.system.publish_changes('%s', '%d')", h.table("t"), day)
+				newRows := fmt.Sprintf(load, 60*day, 60*day+60)
+				if c.usesBranch {
+					publish = fmt.Sprintf("CALL lake.system.fast_forward('%s', 'main', 'audit')", h.table("t"))
+					h.spark("t", "SET spark.wap.branch=audit", newRows, "UPDATE {t} SET v = v + 1 WHERE id = 0")
+				} else {
+					h.spark("t", newRows, fmt.Sprint("SET spark.wap.id=", day), c.change)
+				}
+				reset()
+
+				h.mustRun("t", "run", "--expire", "--orphans")
+				h.spark("t", publish)
+				h.mustRun("t", "run", "--expire", "--orphans")
+				h.spark("t", fmt.Sprintf("SELECT assert_true(count(*) = %d AND sum(v) = %d) FROM {t}", 60*day+60, day))
+				require.Equal(t, c.isCompacted, h.load("t").CurrentSnapshot().Summary.Properties.GetInt("total-data-files", 0) < 5, "day %d", day)
+			}
+		})
+	}
+}

@@ -1,0 +1,104 @@
+package commit
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/property"
+	"compactor/internal/outcome"
+)
+
+// checkPublished returns ErrSkipped if a commit to main would make a write-audit-publish job fail.
+func (c *Committer) checkPublished(tbl *table.Table) error {
+	if !c.cfg.AwaitsPublishing || c.isFollowing || tbl.CurrentSnapshot() == nil || branchview.Name(tbl) != table.MainBranch {
+		return nil
+	}
+	if reason := cmp.Or(unpublishedBranch(tbl.Metadata()), unpublishedSnapshot(tbl.Metadata())); reason != "" {
+		return outcome.WithLimitation(outcome.LimitationUnpublishedBranch, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped))
+	}
+	return nil
+}
+
+// unpublishedBranch describes a branch to which main may be fast-forwarded, which any commit to main would prevent. It
+// returns "" if there is none.
+//
+// The wait for a branch that is ahead counts from its first write, so neither an abandoned nor a permanent branch stops
+// maintenance. The wait for a branch that is level has no end: Spark keeps writing to its spark.wap.branch, however
+// rarely, and could never publish again.
+func unpublishedBranch(meta table.Metadata) string {
+	const advice = "if your jobs reuse the branch, set the table property compactor.branch=%[1]s to compact it instead"
+	usesWAP := property.Bool(meta.Properties(), "write.wap.enabled", false)
+	for name, ref := range meta.Refs() {
+		if ref.SnapshotRefType != table.BranchRef || name == table.MainBranch {
+			continue
+		}
+
+		switch first, containsMain := firstWriteAfterMain(meta, ref.SnapshotID); {
+		case !containsMain:
+		case first == nil && usesWAP:
+			return fmt.Sprintf("write.wap.enabled is set, and branch %[1]q could no longer be published after a commit to main; "+
+				"waiting until it is dropped; "+advice, name)
+		case first != nil && time.Now().Before(publishDeadline(first)):
+			return fmt.Sprintf("branch %[1]q is ahead of main, and could not be published after a commit; "+
+				"waiting until it is published or dropped, or until %[2]s; "+advice, name, publishDeadline(first).Format(time.RFC3339))
+		}
+	}
+	return ""
+}
+
+// firstWriteAfterMain reports whether the head of main is an ancestor of a snapshot, or the snapshot itself. first is the
+// oldest snapshot since then that compactor did not commit, or nil.
+func firstWriteAfterMain(meta table.Metadata, id int64) (first *table.Snapshot, containsMain bool) {
+	head := meta.CurrentSnapshot().SnapshotID
+	for s := range history.Ancestry(meta, meta.SnapshotByID(id)) {
+		if s.SnapshotID == head {
+			return first, true
+		}
+		if history.StepOf(s) == "" {
+			first = s
+		}
+	}
+	return nil, false
+}
+
+// unpublishedSnapshot describes a snapshot that was staged with spark.wap.id, and that a compaction would keep from being
+// cherry-picked. It returns "" if there is none.
+//
+// Iceberg Java's CherryPickOperation applies an append to any head, and a dynamic overwrite to any head that has left its
+// partitions unchanged. Every other snapshot must be a child of the head.
+func unpublishedSnapshot(meta table.Metadata) string {
+	head := meta.CurrentSnapshot()
+	isInMain := map[int64]bool{}
+	isPublished := map[string]bool{}
+	for s := range history.Ancestry(meta, head) {
+		isInMain[s.SnapshotID] = true
+		isPublished[history.Summary(s).Properties["wap.id"]] = true
+		isPublished[history.Summary(s).Properties["published-wap-id"]] = true
+	}
+
+	for _, s := range meta.Snapshots() {
+		summary := history.Summary(&s)
+		id := summary.Properties["wap.id"]
+		if id == "" || isPublished[id] || summary.Operation == table.OpAppend || s.ParentSnapshotID == nil {
+			continue
+		}
+
+		isDynamicOverwrite := property.Bool(summary.Properties, "replace-partitions", false)
+		canBePublished := *s.ParentSnapshotID == head.SnapshotID || isDynamicOverwrite && isInMain[*s.ParentSnapshotID]
+		if deadline := publishDeadline(&s); canBePublished && time.Now().Before(deadline) {
+			return fmt.Sprintf("snapshot %d is staged with wap.id %q, and could not be cherry-picked after a commit; "+
+				"waiting until it is published or expired, or until %s", s.SnapshotID, id, deadline.Format(time.RFC3339))
+		}
+	}
+	return ""
+}
+
+// publishDeadline returns the time from which an unpublished write counts as abandoned.
+func publishDeadline(write *table.Snapshot) time.Time {
+	return time.UnixMilli(write.TimestampMs).Add(history.MaxJobDuration).UTC()
+}
