@@ -22,7 +22,7 @@ import (
 	"compactor/pkg/claim"
 )
 
-// After --max-duration, the current round finishes and no new round or table starts. The remaining
+// After --max-duration, the current round finishes, each later step gets one round, and no other table starts. The remaining
 // work is reported as deferred, and the run succeeds.
 func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	t.Parallel()
@@ -45,7 +45,10 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	size := tabletest.LargestFileSize(t, f.load())
 	f.env["COMPACTOR_DEFAULTS_COMPACT_TARGET_FILE_SIZE"] = itoa(10 * size)
 	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_FILE_SIZE"] = itoa(2 * size)
-	r := f.compactor("run", "--config", f.config, "-o", "json", "--max-duration", "1h",
+	f.env["COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN"] = "0s"
+	f.putInTable("data/orphan.parquet", []byte("x"))
+	f.backdateObjects()
+	r := f.compactor("run", "--config", f.config, "-o", "json", "--max-duration", "1h", "--expire", "--orphans",
 		"--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1", f.name(), strings.Join(second, "."))
 	require.Equal(t, 0, r.code, r.stderr)
 
@@ -53,18 +56,17 @@ func TestMaxDuration_DefersRemainingWork(t *testing.T) {
 	require.Len(t, doc.Tables, 2)
 	require.Equal(t, f.name(), doc.Tables[0].Table)
 	compact := doc.Tables[0].Steps[0]
-	require.Len(t, doc.Tables[0].Steps, 1, "no further step begins")
 	require.Equal(t, "done", compact.Status)
 	require.Len(t, compact.Rounds, 1)
 	require.NotNil(t, compact.Rounds[0].Snapshot)
 	require.Positive(t, compact.GroupsLeft)
 	require.Contains(t, compact.Reason, "--max-duration")
-	require.Equal(t, outcome.Deferred, doc.Tables[0].Status)
 	require.Equal(t, outcome.Deferred, doc.Tables[1].Status)
 	require.Empty(t, doc.Tables[1].Steps)
 	require.Regexp(t, `"tables_not_reached": ?1\b`, r.stdout)
 	require.Contains(t, doc.Tables[1].Reason, "--max-duration")
-	require.Equal(t, 1, f.commitCount())
+	require.Len(t, f.load().Metadata().Snapshots(), 1, r.stdout)
+	require.Equal(t, tabletest.Files(t, f.load()), f.dataObjects(), r.stdout)
 	require.Equal(t, before, tabletest.Rows(t, f.load()))
 	require.True(t, f.isClaimFree())
 }

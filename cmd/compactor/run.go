@@ -78,7 +78,7 @@ func tableCommand(env cmdline.Env, cmd *cli.Command, parse commandParser) *cli.C
 	cmd.ArgsUsage = cmdline.TableArgsUsage
 	cmd.Flags = slices.Concat(cmd.Flags, cmdline.SelectionFlags(), []cli.Flag{
 		&cli.IntFlag{Name: "parallel", Usage: "process `N` tables concurrently; they share the --memory limit", DefaultText: "1", Category: cmdline.TablesCategory},
-		&cli.StringFlag{Name: "max-duration", Usage: "start no new work after `DURATION`, and report the remaining work", Category: cmdline.TablesCategory},
+		&cli.StringFlag{Name: "max-duration", Usage: "after `DURATION`, start no new table, cut the remaining steps short, and report the remaining work", Category: cmdline.TablesCategory},
 	}, cmdline.BuildFlags(cmdline.ExternalKeyFlags(), cmdline.TablesCategory), cmdline.GlobalFlags())
 	cmd.Action = commandAction(env, cmdline.SelectTables, parse)
 	return cmd

@@ -32,7 +32,7 @@ func (f *fixture) leaveUnfinished() {
 	f.putInTable("_compactor/hint.json", []byte(`{"steps":{},"attempt":{"state":1}}`))
 }
 
-// A table with a backlog leaves time for the next table. In the next run, it goes last and uses all of the time.
+// A table with a backlog leaves half of the time for the next table. In the next run, it goes last and uses all of the time.
 func TestSchedule_BacklogGoesLast(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
@@ -49,7 +49,7 @@ func TestSchedule_BacklogGoesLast(t *testing.T) {
 	f.now = func() time.Time { return time.Now().Add(time.Duration(clockOffset.Load())) }
 	f.catalog.Handle(testenv.Rule{
 		Match:  func(r *http.Request) bool { return f.commitMatcher()(r.Method, r.URL.Path) },
-		Before: func(*http.Request) { clockOffset.Store(int64(55 * time.Minute)) },
+		Before: func(*http.Request) { clockOffset.Store(int64(31 * time.Minute)) },
 	})
 
 	size := tabletest.LargestFileSize(t, f.load())

@@ -56,8 +56,8 @@ type Config struct {
 
 	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
 	MaxRounds int           // of Committer.Run; 0 means no limit
-	// BeforeRound, if not nil, is called before each round of Committer.Run. An error ends the step; but see
-	// Committer.IsOvertime.
+	// BeforeRound, if not nil, is called before each round of Committer.Run. An error ends the step, except before its
+	// first round, so that every step makes progress. See also Committer.IsOvertime.
 	BeforeRound func() error
 
 	MaxAttempts    int           // without progress; 0 means 100
@@ -83,6 +83,7 @@ type Committer struct {
 	retries        retryBudget
 	countedRounds  int   // toward Config.MaxRounds
 	isFollowing    bool  // see followWriters
+	hasRun         bool  // Run has reached its first round
 	allowsOvertime bool  // see AllowOvertime
 	isOvertime     bool  // see IsOvertime
 	skipStatistics bool  // see StopInheritingStatistics

@@ -21,7 +21,9 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 		}
 
 		n := c.nextRound()
-		if err := c.CheckTime(ctx); err != nil {
+		isFirst := !c.hasRun
+		c.hasRun = true
+		if err := c.CheckTime(ctx); err != nil && (!isFirst || ctx.Err() != nil) {
 			if !c.allowsOvertime || c.isOvertime || ctx.Err() != nil {
 				return fmt.Errorf("before round %d: %w", n, err)
 			}

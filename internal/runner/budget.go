@@ -29,7 +29,7 @@ type Budget struct {
 	BytesPerSecond    int64
 
 	MaxDuration time.Duration
-	Deadline    time.Time // no new work starts after it; zero without MaxDuration
+	Deadline    time.Time // no table starts after it; zero without MaxDuration
 }
 
 // start fills in the defaults and the deadline.

@@ -17,14 +17,12 @@ import (
 	"compactor/pkg/claim/bakery"
 )
 
-// Acquire implements commit.Claimer. It enforces the deadline of the run, unless the round has already done its work.
-func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
-	ignoreDeadline := t.IgnoreDeadline || req.Finishing
-	if err := t.Runner.Budget.CheckDeadline(); err != nil && !ignoreDeadline {
-		return nil, err
-	}
+// lateClaimTimeout is how long a step that starts after the deadline waits for the claim. It lets a writer finish its commit.
+const lateClaimTimeout = 2 * time.Second
 
-	timeout, isShort := t.claimTimeout(ignoreDeadline)
+// Acquire implements commit.Claimer. The deadline of the run shortens the wait, unless the round has already done its work.
+func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
+	timeout, isShort := t.claimTimeout(t.IgnoreDeadline || req.Finishing)
 	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, timeout, isShort)
 	if err != nil {
 		return nil, err
@@ -115,9 +113,10 @@ func (t Target) claimTimeout(ignoreDeadline bool) (timeout time.Duration, isShor
 		timeout = lockedAfter
 	}
 	if !ignoreDeadline {
-		timeout = min(timeout, budget.TimeLeft())
+		isShort = budget.TimeLeft() < lockedAfter
+		timeout = min(timeout, max(budget.TimeLeft(), lateClaimTimeout))
 	}
-	return max(time.Millisecond, timeout), timeout < lockedAfter
+	return max(time.Millisecond, timeout), isShort
 }
 
 // ClassifyClaimError adds a class to an error of package claim, which is independent of package outcome.

@@ -10,7 +10,7 @@ import (
 
 // The schedule is round-robin across runs. The tables that have waited for the most runs go first, in random order, and
 // among them the tables whose last attempt finished. An attempt is stored in the hint before it starts, so a table that
-// kills the process goes last, as does a table that is locked or has a backlog. A step leaves a tenth of the remaining
+// kills the process goes last, as does a table that is locked or has a backlog. A step leaves some of the remaining
 // time to the steps and tables after it. docs/adr/0037-tables-go-round-robin.md has the alternatives.
 
 // attempt is the latest work on a table by a run over several tables.
@@ -81,6 +81,18 @@ func (t Target) endAttempt(ctx context.Context, state attemptState) {
 		h.isDirty = true
 	}
 	t.saveHint(ctx)
+}
+
+// reserve returns how much of the remaining time a step must leave to the tables and steps that follow it.
+func (b *Budget) reserve(tablesFollow, stepsFollow bool) time.Duration {
+	switch {
+	case !b.HasDeadline():
+	case tablesFollow:
+		return b.TimeLeft() / 2
+	case stepsFollow:
+		return b.TimeLeft() / 10
+	}
+	return 0
 }
 
 // BeforeRound returns ErrMaxDuration if the step's time has ended.

@@ -43,7 +43,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			fail(fmt.Errorf("%s was not started: %w", out.Table, context.Cause(ctx)))
 			break
 		}
-		if r.Budget.CheckDeadline() != nil {
+		if r.Budget.CheckDeadline() != nil && i == 0 { // A backlog must not keep its own table from being cleaned up.
 			out.Reason = report.StepsNotStarted(out, ErrMaxDuration)
 			break
 		}
@@ -82,9 +82,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			continue
 		}
 		stepTarget.othersWait = othersWait
-		if r.Budget.HasDeadline() && (othersWait || i+1 < len(j.Steps)) {
-			stepTarget.reserve = r.Budget.TimeLeft() / 10
-		}
+		stepTarget.reserve = r.Budget.reserve(othersWait, i+1 < len(j.Steps))
 
 		rep, err := stepTarget.runStep(ctx, op)
 		err = outcome.WithCancelCause(ctx, err)

@@ -31,7 +31,7 @@ type Target struct {
 	DryRun bool
 	// ManifestsOnly asks a dry run to plan without reading data files.
 	ManifestsOnly bool
-	// IgnoreDeadline acquires the claim even after the deadline, for a step that works before it does so.
+	// IgnoreDeadline waits for the claim regardless of the deadline, for a step that works before it acquires the claim.
 	IgnoreDeadline bool
 	// Earlier has the results of the table's previous steps in this run.
 	Earlier []result.Step

@@ -60,7 +60,8 @@ type Config struct {
 	ParallelTables int
 	// ParallelGroups is the number of a table's file groups that are rewritten concurrently. The default is GOMAXPROCS.
 	ParallelGroups int
-	// MaxDuration is the time after which no new work starts. The default is no limit.
+	// MaxDuration is the time after which no new table starts. Each remaining step of a started table
+	// still gets one round. The default is no limit.
 	MaxDuration time.Duration
 	// MaxDeletes limits the deleted files of all tables. The next call continues. The default is no limit.
 	MaxDeletes int
