@@ -54,7 +54,7 @@ func (x *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
 		switch ref := e.ReferencedFile(s.ByPath); {
 		case ref != "":
 			scope = fileScope + ref
-		case len(s.withinBounds(e)) > 0:
+		case e.spansFiles() || len(s.withinBounds(e)) > 0:
 			scope = partitionScope + e.Scope()
 		default:
 			scope = noScope
@@ -104,7 +104,7 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 
 	if out.Vector == nil {
 		for _, e := range slices.Concat(x.byScope[fileScope+data.Path()], x.byScope[partitionScope+data.Scope()]) {
-			if e.Sequence >= data.Sequence && (e.File.ReferencedDataFile() != nil || e.mayReference(data.Path())) {
+			if e.Sequence >= data.Sequence && (e.File.ReferencedDataFile() != nil || e.spansFiles() || e.boundsAdmit(data.Path())) {
 				out.Positional = append(out.Positional, e)
 			}
 		}

@@ -40,7 +40,9 @@ func TestDeletes_PositionDeleteScope(t *testing.T) {
 		"references another file":          {positionDeleteEntry(t, "d", 6, references("g")), false},
 		"bounds equal the path":            {bounded(positionDeleteEntry(t, "d", 6, noop), "file-1", "file-1"), true},
 		"bounds include the path":          {bounded(positionDeleteEntry(t, "d", 6, noop), "a", "z"), true},
-		"bounds exclude the path":          {bounded(positionDeleteEntry(t, "d", 6, noop), "g", "z"), false},
+		"bounds exclude the path":          {bounded(positionDeleteEntry(t, "d", 6, noop), "g", "z"), true},
+		"swapped bounds":                   {bounded(positionDeleteEntry(t, "d", 6, noop), "z", "a"), true},
+		"bounds equal another path":        {bounded(positionDeleteEntry(t, "d", 6, noop), "g", "g"), false},
 		"equal truncated bounds":           {bounded(positionDeleteEntry(t, "d", 6, noop), "file", "file"), true},
 	} {
 		t.Run(name, func(t *testing.T) {

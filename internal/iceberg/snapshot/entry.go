@@ -83,9 +83,13 @@ func (e *Entry) ReferencedFile(live map[string]*Entry) string {
 	return ""
 }
 
-// mayReference reports whether a position delete file can hold records for path. The upper bound is
+// spansFiles reports whether the bounds of a position delete file differ. Iceberg Java then ignores them and applies
+// the file to its whole partition (ContentFileUtil.referencedDataFile), so they may be wrong in a table that reads correctly.
+func (e *Entry) spansFiles() bool { return e.lowPath != e.highPath }
+
+// boundsAdmit reports whether path is within the bounds of a position delete file. The upper bound is
 // treated as a prefix, because some writers truncate it without rounding up.
-func (e *Entry) mayReference(path string) bool {
+func (e *Entry) boundsAdmit(path string) bool {
 	if !e.bounded {
 		return true
 	}

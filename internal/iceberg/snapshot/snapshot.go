@@ -302,7 +302,8 @@ func (s *Snapshot) visitIndexedData(visit func(path manifest.PathHash, partition
 // files after partition evolution, but DuckDB applies it. A rewrite would change the results for one
 // of these readers, so the data files are skipped.
 //
-// A delete file is read only if its bounds allow such a reference, and the result is cached.
+// A delete file is read only if its bounds allow such a reference, and the result is cached. If the bounds are wrong,
+// the rewrite still follows the specification.
 func (s *Snapshot) findCrossPartitionDeletes(ctx context.Context, storage iceio.IO, cache *manifestCache) error {
 	for _, e := range s.Deletes.All {
 		if !e.PartitionWide(s.ByPath) || !s.mayCrossPartitions(e) {
@@ -345,7 +346,7 @@ func (s *Snapshot) withinBounds(e *Entry) []*Entry {
 	}
 	data := s.byPathOrder
 	data = data[sort.Search(len(data), func(i int) bool { return data[i].Path() >= e.lowPath }):]
-	return data[:sort.Search(len(data), func(i int) bool { return !e.mayReference(data[i].Path()) })]
+	return data[:sort.Search(len(data), func(i int) bool { return !e.boundsAdmit(data[i].Path()) })]
 }
 
 // findUnused records the delete files that apply to no live data file. No future file can need them,
