@@ -8,6 +8,8 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/testing/tabletest"
 )
 
 func setProps(t *testing.T, tbl *table.Table, kv ...string) {
@@ -58,4 +60,25 @@ func TestConfigShow_TablePolicy(t *testing.T) {
 
 	r = f.compactor("config", "show", "--config", f.config, "--table", f.ident[0]+".missing")
 	require.Equal(t, 1, r.code)
+}
+
+func TestPolicy_MergesMediumFilesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	for setting, merges := range map[[2]string]bool{
+		{"min-input-files", "2"}:  true,
+		{"min-input-files", "5"}:  false,
+		{"min-input-files", "10"}: false,
+		{"sort-order", "id"}:      true,
+		{"cluster-by", "id, s"}:   true,
+	} {
+		f := newScheduledTable(t)
+		tabletest.AppendFiles(t, f.Load(), 4, 2)
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{
+			table.WriteTargetFileSizeBytesKey: itoa(3 * tabletest.LargestFileSize(t, f.Load())),
+			"compactor.compact." + setting[0]: setting[1],
+		}))
+
+		require.Equal(t, !merges, strings.Contains(f.run(0, "inspect ns.events"), "medium"), setting)
+		require.Equal(t, merges, strings.Contains(f.run(0, "compact ns.events"), "rewrote"), setting)
+	}
 }

@@ -250,7 +250,7 @@ func compactKeys() []*key {
 			properties: []string{"write.target-file-size-bytes"}},
 		{name: keyMinFileSize, doc: "Files below this size are candidates for compaction.", def: "0", low: "1", high: "64GiB", zeroDoc: "75% of the target, if scans gain"},
 		{name: keyMaxFileSize, doc: "Files above this size are candidates for compaction.", def: "0", low: "1", high: "256GiB", zeroDoc: "180% of the target, if files are resized on request"},
-		{name: "compact.min_input_files", doc: "Rewrite a group with at least this many candidate files, regardless of its size.",
+		{name: "compact.min_input_files", doc: "Rewrite a group with at least this many candidate files, regardless of its size. A value below the default also merges medium files.",
 			def: "5", low: "2", high: "100000"},
 		{name: "compact.delete_file_threshold", doc: "A data file with at least this many delete files is a candidate.",
 			def: "0", low: "1", high: "1000000",

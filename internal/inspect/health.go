@@ -56,6 +56,8 @@ type Data struct {
 	SmallFiles int64 `json:"small_files"`
 	SmallBytes int64 `json:"small_bytes"`
 	LargeFiles int64 `json:"large_files"`
+	// MediumFiles counts the small files that compaction leaves, because merging them would gain too little.
+	MediumFiles int64 `json:"medium_files,omitempty"`
 }
 
 // SizeBucket is a histogram bucket for file sizes in [From, To). To is 0 in the last, unbounded bucket.

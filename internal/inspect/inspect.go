@@ -37,6 +37,7 @@ type Options struct {
 	MinFileSize    int64 // smaller data files count as small; default 75% of the target
 	MaxFileSize    int64 // larger data files count as large; default 180% of the target
 	MinInputFiles  int   // small files that a partition needs to be compacted
+	RequireGain    bool  // see planner.Options
 	ManifestSize   int64 // target manifest size
 	// Where limits the counts to data files that may contain matching rows; see plan.Where.
 	// Deletes and manifests are always counted for the whole table.
@@ -83,6 +84,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	sorting, _ := sortorder.Resolve(tbl, o.Order) // An invalid order has no overlap.
 	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*partitionTally{}, overlap: sortorder.NewOverlap(md, sorting)}
+	t.sorting = sorting
 	t.costs = map[string]planner.ReadCost{}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
@@ -170,6 +172,7 @@ const (
 type healthCollector struct {
 	*Health
 
+	sorting    sortorder.Sorting
 	meta       table.Metadata
 	schema     *iceberg.Schema
 	opts       Options
@@ -228,12 +231,16 @@ func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df iceberg.DataFile) {
 	size := df.FileSizeBytes()
 	small := size < t.opts.MinFileSize
+	medium := planner.Options{TargetFileSize: t.opts.TargetFileSize, MinFileSize: t.opts.MinFileSize, RequireGain: t.opts.RequireGain}.IsMedium(df, t.sorting)
 	t.Data.Files++
 	t.Data.Bytes += size
 	t.Data.Rows += df.Count()
 	if small {
 		t.Data.SmallFiles++
 		t.Data.SmallBytes += size
+	}
+	if medium {
+		t.Data.MediumFiles++
 	}
 	if size > t.opts.MaxFileSize {
 		t.Data.LargeFiles++
@@ -265,7 +272,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		p.SmallFiles++
 		p.SmallBytes += size
 	}
-	if small && size < planner.MaxPayingSize(t.opts.TargetFileSize) {
+	if small && !medium {
 		p.tiers.Add(size)
 	}
 }

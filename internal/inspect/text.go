@@ -21,6 +21,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	d := h.Data
 	p.addLine("data", "%s, %s, %s", textfmt.Count(d.Files, "file"), textfmt.Bytes(d.Bytes), textfmt.Count(d.Rows, "row"))
 	p.addLine("small", "%s, %s (below %s); %s oversized", textfmt.Count(d.SmallFiles, "file"), textfmt.Bytes(d.SmallBytes), textfmt.Bytes(h.MinFileSize), humanize.Comma(d.LargeFiles))
+	if d.MediumFiles > 0 {
+		p.addLine("  medium", "%s of them, which compaction leaves because merging would gain too little", humanize.Comma(d.MediumFiles))
+	}
 	h.writeSizeHistogram(p)
 	h.writePartitions(p)
 	p.addLine("deletes", "%s", h.Deletes.describe())

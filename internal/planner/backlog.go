@@ -24,7 +24,8 @@ type backlog struct {
 	// lastDelete has the time at which the newest delete file was added, by scope.
 	lastDelete map[string]time.Time
 
-	highestRatio float64 // of deleted rows in a scope
+	highestRatio      float64 // of deleted rows in a scope
+	highestQuietRatio float64 // of those to which quietDeleteRatio applies
 }
 
 // reachesRatio reports whether enough rows are deleted for a rewrite.
@@ -77,12 +78,20 @@ func mayMatch(s *snapshot.Snapshot, data, deletes []*snapshot.Entry) []*snapshot
 	})
 }
 
+// quietDeleteRatio is the ratio of deleted rows that slows a scan by minGain.
+const quietDeleteRatio = minGain / (1 + minGain)
+
 // slowsQuietPartition reports whether position deletes justify a rewrite in the partition of e before they reach the
 // delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
 func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
 	isQuiet := b.options.Now.Sub(b.lastDelete[e.Scope()]) >= quietPeriod
 	toleratesDeletes := b.options.DeleteRatioThreshold > defaultDeleteRatioThreshold
-	return isQuiet && !toleratesDeletes && ReadCost{Rows: rows, DeletedRows: deleted}.deleteOverhead() >= minGain
+	if !isQuiet || toleratesDeletes {
+		return false
+	}
+	ratio := Ratio(deleted, rows)
+	b.highestQuietRatio = max(b.highestQuietRatio, ratio)
+	return ratio >= quietDeleteRatio
 }
 
 // includes reports whether a data file with the given deletes should be rewritten.

@@ -78,12 +78,16 @@ func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
 	return len(declared.Keys) > 0 && !isSorted && !isOutput(e)
 }
 
-// highestDeleteRatio returns the ratio that came closest to Options.DeleteRatioThreshold.
-func (v *evaluator) highestDeleteRatio() float64 {
-	if v.backlog == nil {
-		return v.highestRatio
+// closestDeleteRatio returns the ratio of deleted rows that came closest to its threshold, and that threshold.
+func (v *evaluator) closestDeleteRatio() (ratio, threshold float64) {
+	ratio, threshold = v.highestRatio, v.options.DeleteRatioThreshold
+	if b := v.backlog; b != nil {
+		ratio = max(ratio, b.highestRatio)
+		if b.highestQuietRatio/quietDeleteRatio > ratio/threshold {
+			return b.highestQuietRatio, quietDeleteRatio
+		}
 	}
-	return max(v.highestRatio, v.backlog.highestRatio)
+	return ratio, threshold
 }
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.

@@ -47,9 +47,11 @@ const (
 // DefaultMaxGroupBytes is the default of Options.MaxGroupBytes.
 const DefaultMaxGroupBytes = 100 << 30
 
+// DefaultMinInputFiles is the default of Options.MinInputFiles.
+const DefaultMinInputFiles = 5
+
 // Defaults of Options.
 const (
-	defaultMinInputFiles        = 5
 	defaultDeleteRatioThreshold = 0.3
 	minFileSizePercent          = 75
 	maxFileSizePercent          = 180
@@ -151,7 +153,7 @@ func (o Options) withDefaults(tbl *table.Table) (Options, error) {
 	}
 	o.MinFileSize = SmallFileSize(o.MinFileSize, o.TargetFileSize)
 	o.MaxFileSize = cmp.Or(o.MaxFileSize, o.TargetFileSize*maxFileSizePercent/100)
-	o.MinInputFiles = cmp.Or(o.MinInputFiles, defaultMinInputFiles)
+	o.MinInputFiles = cmp.Or(o.MinInputFiles, DefaultMinInputFiles)
 	o.DeleteRatioThreshold = cmp.Or(o.DeleteRatioThreshold, defaultDeleteRatioThreshold)
 	o.MaxGroupBytes = cmp.Or(o.MaxGroupBytes, DefaultMaxGroupBytes)
 	o.StreamMaxAge = cmp.Or(o.StreamMaxAge, DefaultStreamMaxAge)
@@ -205,9 +207,16 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	limit := o.MinFileSize
 	if o.RequireGain && !isOutput(e) {
-		limit = min(limit, MaxPayingSize(o.TargetFileSize))
+		limit = min(limit, maxPayingSize(o.TargetFileSize))
 	}
 	return entrySize(e) < limit || o.isOversized(e.File)
+}
+
+// IsMedium reports whether a data file is below MinFileSize, but too large for a merge to pay. Both that size and
+// TargetFileSize must be set.
+func (o Options) IsMedium(df iceberg.DataFile, declared sortorder.Sorting) bool {
+	e := &snapshot.Entry{File: df}
+	return entrySize(e) < o.MinFileSize && !o.hasWrongSize(e) && !lacksOrder(e, declared)
 }
 
 // memoryNeed returns the smallest limit, in bytes, with which g can be rewritten, and whether o allows that.

@@ -52,8 +52,8 @@ func (c ReadCost) pays(target int64) bool {
 	return current >= (1+minGain)*fresh
 }
 
-// MaxPayingSize returns the size in bytes from which files are too large for a merge to pay, however many there are.
-func MaxPayingSize(target int64) int64 { return target / 4 }
+// maxPayingSize returns the size in bytes from which files are too large for a merge to pay, however many there are.
+func maxPayingSize(target int64) int64 { return target / 4 }
 
 func (c ReadCost) liveRows() int64 { return max(1, c.Rows-c.DeletedRows) }
 

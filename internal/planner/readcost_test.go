@@ -27,6 +27,8 @@ func TestQuietPartition_LosesDeletedRows(t *testing.T) {
 	require.Zero(t, r.run())
 	r.options.DeleteRatioThreshold = 0
 	require.Equal(t, 1, r.run())
+	_, p := r.plan()
+	require.Contains(t, p.Reason, "up to 1.9% of a file's rows are deleted, and the threshold is about 9% in a quiet partition")
 }
 
 func TestPlan_RewritesOnlyForAGain(t *testing.T) {

@@ -57,15 +57,18 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 }
 
 func (r *grouper) explainDeletes() string {
-	ratio := r.plan.files.highestDeleteRatio()
-	threshold := r.options.DeleteRatioThreshold
+	ratio, threshold := r.plan.files.closestDeleteRatio()
 	if ratio == 0 || ratio >= threshold {
 		return ""
 	}
 
 	// Rounding up could make the ratio appear to reach the threshold.
 	percent := max(math.Floor(1000*ratio+1e-9)/10, 0.1)
-	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %.4g%% (compact --delete-ratio-threshold)", percent, 100*threshold)
+	limit := fmt.Sprintf("%.4g%%", 100*threshold)
+	if threshold == quietDeleteRatio {
+		limit = fmt.Sprintf("about %.0f%% in a quiet partition", 100*threshold)
+	}
+	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
 }
 
 func (r *grouper) explainPartitions() string {

@@ -158,7 +158,10 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 // planOptions returns the options of the planner that a policy sets.
 func planOptions(t runner.Target) planner.Options {
 	p := t.Policy.Compact
-	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || hasFlag(t, "target_file_size", "min_input_files", "sort_order", "cluster_by")
+
+	// A policy that raises min_input_files asks for fewer rewrites, not for those without a gain.
+	mergesSooner := p.MinInputFiles < planner.DefaultMinInputFiles
+	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || mergesSooner || hasFlag(t, "target_file_size", "min_input_files", "sort_order", "cluster_by")
 	return planner.Options{
 		RequireGain:              !requestsLayout,
 		TargetFileSize:           int64(p.TargetFileSize),
