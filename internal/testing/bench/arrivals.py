@@ -29,11 +29,16 @@ def append(table, first_id, rows_per_file, part=0):
     return end
 
 
-def backdate(source, table, new_time):
-    """Edits a table's current metadata file. new_time maps a time in Unix milliseconds to an earlier one."""
+def backdate(source, table, new_time, whole_version=False):
+    """Edits a table's current metadata file. new_time maps a time in Unix milliseconds to its replacement.
+
+    whole_version also moves the time of the version itself. Metadata files that have left the log then look newer than it.
+    """
     metadata = source.metadata(table)
     for item in metadata["snapshots"] + metadata["snapshot-log"] + metadata["metadata-log"]:
         item["timestamp-ms"] = new_time(item["timestamp-ms"])
+    if whole_version:
+        metadata["last-updated-ms"] = new_time(metadata["last-updated-ms"])
     with source.io.new_output(source.metadata_file(table)).create(overwrite=True) as file:
         file.write(json.dumps(metadata, separators=",:").encode())
 

@@ -51,9 +51,17 @@ def upload(source):
     shutil.rmtree(staging(source))
 
 
+def bucket_directory(source):
+    return source.directory / "minio" / BUCKET
+
+
+def unfinished_uploads(source):
+    return list(source.directory.glob("minio/.minio.sys/multipart/*/*/xl.meta"))
+
+
 def clone(source, original, keys):
     """Copies a small uploaded object without requests. MinIO stores it in one file that does not contain the key."""
-    bucket = source.directory / "minio" / BUCKET
+    bucket = bucket_directory(source)
     content = (bucket / original / "xl.meta").read_bytes()
     for key in keys:
         (bucket / key).mkdir(parents=True)
@@ -102,6 +110,11 @@ class Proxy(subprocess.Popen):
     def counters(self):
         print(file=self.stdin, flush=True)
         return json.loads(self.stdout.readline())
+
+    def age_objects(self, duration):
+        """Makes all existing objects appear older by a duration such as 48h."""
+        print(duration, file=self.stdin, flush=True)
+        self.stdout.readline()
 
 
 @contextlib.contextmanager

@@ -1,7 +1,8 @@
 //go:build bench
 
 // Command proxy makes a local S3 server behave like a remote one. It prints its URL, and serves until
-// its standard input is closed. For each line of input, it prints its counters as JSON.
+// its standard input is closed. For each line of input, it prints its counters as JSON. If the
+// line is a duration, it first makes all existing objects appear that much older.
 //
 // It shares the CPUs with the measured program, so unlike testenv's proxy it keeps no request log.
 package main
@@ -29,6 +30,7 @@ type proxy struct {
 	latency    time.Duration
 	limit      int64
 	stallEvery int64
+	clock      clock
 
 	requests atomic.Int64
 	faults   atomic.Int64
@@ -53,13 +55,16 @@ func main() {
 		ErrorLog:   log.New(io.Discard, "", 0), // Clients may cancel requests.
 		ModifyResponse: func(r *http.Response) error {
 			r.Body = countedBody{ReadCloser: r.Body, bytes: &p.bytes}
-			return nil
+			return p.clock.ageResponse(r)
 		},
 	}
 	server := httptest.NewServer(&p)
 	_, _ = fmt.Fprintln(os.Stdout, server.URL)
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		if by, err := time.ParseDuration(lines.Text()); err == nil {
+			p.clock.advance(by)
+		}
 		counters := map[string]any{
 			"requests": p.requests.Load(), "faults": p.faults.Load(), "bytes": p.bytes.Load(), "busy": time.Duration(p.busy.Load()).Seconds(),
 		}
