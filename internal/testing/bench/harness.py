@@ -108,6 +108,7 @@ class Row:
     env: dict = dataclasses.field(default_factory=dict)
     wall: float = 0
     cpu: float = 0
+    memory: int = 0
 
     def run(self, source, name, command, stdin=os.devnull):
         """Runs a command in the working copy without the user's settings. Returns the file that holds its output."""
@@ -122,16 +123,16 @@ class Row:
             process = subprocess.run(launcher + command, stdin=reader, stdout=subprocess.PIPE, stderr=writer, cwd=source.directory, env=env)
         busy, idle = (end - start for start, end in zip(before, machine_ticks()))
 
-        if process.returncode != 0:
-            print(log.read_text()[-2000:], file=sys.stderr)
-            raise Failure("failed")
         usage = json.loads(process.stdout)
         if "timeout" in usage:
             raise Failure(f"over {TIME_LIMIT:g} s")
 
-        self.wall, self.cpu = usage["wall"], usage["cpu"]
-        self.cells |= {"Wall s": f"{self.wall:.2f}", "CPU s": f"{self.cpu:.2f}", "Peak RSS MiB": f"{usage['memory'] / 2**20:.0f}",
+        self.wall, self.cpu, self.memory = usage["wall"], usage["cpu"], usage["memory"]
+        self.cells |= {"Wall s": f"{self.wall:.2f}", "CPU s": f"{self.cpu:.2f}", "Peak RSS MiB": f"{self.memory / 2**20:.0f}",
                        "Machine CPU": f"{busy / (busy + idle):.0%}"}
+        if process.returncode != 0:
+            print(log.read_text()[-2000:], file=sys.stderr)
+            raise Failure("failed")
         return output
 
     def compactor(self, source, *args, stdin=os.devnull):

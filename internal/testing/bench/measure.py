@@ -23,7 +23,7 @@ except subprocess.TimeoutExpired:
     sys.exit()
 wall = time.perf_counter() - start
 
-if process.returncode != 0:
-    sys.exit(f"{process.stdout}\n{command[0]} exited with status {process.returncode}")
 usage = resource.getrusage(resource.RUSAGE_CHILDREN)
 print(json.dumps({"cpu": usage.ru_utime + usage.ru_stime, "wall": wall, "memory": usage.ru_maxrss * 1024, "output": process.stdout}))
+if process.returncode != 0:
+    sys.exit(f"{process.stdout}\n{command[0]} exited with status {process.returncode}")
