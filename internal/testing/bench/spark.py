@@ -1,5 +1,6 @@
 """Writes and compacts tables with Spark. A single JVM starts on first use."""
 import atexit
+import contextlib
 import functools
 import os
 import re
@@ -77,33 +78,47 @@ def delete(table, condition):
     session().sql(f"DELETE FROM {table} WHERE {condition}")
 
 
+def set_primary_key(table, key):
+    load(table).updateSchema().allowIncompatibleChanges().requireColumn(key).setIdentifierFields([key]).commit()
+
+
 def create_upserts(table, checkpoints, key):
+    session().read.parquet(checkpoints[0]).limit(0).writeTo(table).using("iceberg").create()
+    upsert(table, checkpoints, key)
+
+
+def upsert(table, checkpoints, key):
     """Commits each checkpoint as Flink's upsert mode does: a data file, and equality deletes for all its keys.
 
     The key must be the first column, and its maximum must grow with each checkpoint.
     """
     spark = session()
     iceberg = spark._jvm.org.apache.iceberg
-    spark.read.parquet(checkpoints[0]).limit(0).writeTo(table).using("iceberg").create()
     target = load(table)
-    data_directory = Path(target.location().removeprefix("file:")) / "data"
-    data_directory.mkdir(exist_ok=True)
+
+    def copy(path):
+        location = f"{target.location().removeprefix('file:')}/data/{path.name}"
+        with contextlib.closing(target.io().newOutputFile(location).create()) as output:
+            spark._jvm.java.nio.file.Files.copy(spark._jvm.java.io.File(str(path)).toPath(), output)
+        return location
 
     # Spark cannot write equality deletes, but a data file with only the key column has the same content.
-    def stage(name, column):
-        create(name, checkpoints, column)
-        files = spark.sql(f"SELECT file_path, readable_metrics FROM {name}.files").collect()
-        files.sort(key=lambda file: file.readable_metrics[key].upper_bound)
-        return [shutil.move(file.file_path.removeprefix("file:"), data_directory) for file in files]
+    def stage(column):
+        with tempfile.TemporaryDirectory() as scratch:
+            name = new_catalog(scratch) + ".db.staged"
+            create(name, checkpoints, column)
+            files = spark.sql(f"SELECT file_path, readable_metrics FROM {name}.files").collect()
+            files.sort(key=lambda file: file.readable_metrics[key].upper_bound)
+            return [copy(Path(file.file_path.removeprefix("file:"))) for file in files]
 
     def describe(builder, path):
         file = target.io().newInputFile(path)
         metrics = iceberg.parquet.ParquetUtil.fileMetrics(file, iceberg.MetricsConfig.getDefault())
-        return builder.withPath(path).withFileSizeInBytes(os.path.getsize(path)).withMetrics(metrics).build()
+        return builder.withPath(path).withFileSizeInBytes(file.getLength()).withMetrics(metrics).build()
 
     key_ids = spark.sparkContext._gateway.new_array(spark._jvm.int, 1)
     key_ids[0] = 1
-    for _, rows, keys in zip(checkpoints, stage(table + "_rows", "*"), stage(table + "_keys", key), strict=True):
+    for _, rows, keys in zip(checkpoints, stage("*"), stage(key), strict=True):
         data = describe(iceberg.DataFiles.builder(target.spec()), rows)
         deletes = describe(iceberg.FileMetadata.deleteFileBuilder(target.spec()).ofEqualityDeletes(key_ids), keys)
         target.newRowDelta().addRows(data).addDeletes(deletes).commit()

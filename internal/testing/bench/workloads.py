@@ -112,7 +112,7 @@ class Writer:
         writer.create()
 
         if self.workload.statement == UPSERT:
-            spark.load(table).updateSchema().allowIncompatibleChanges().requireColumn("o_orderkey").setIdentifierFields(["o_orderkey"]).commit()
+            spark.set_primary_key(table, "o_orderkey")
 
     def feed(self, names):
         """Loads the named tables, and writes each batch to all of them. Yields the number of each batch once it is written."""
