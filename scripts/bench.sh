@@ -11,6 +11,7 @@ Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
   steady       The cost of scheduled runs on a growing table, against Spark
+  fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
   queries      The cost of queries after appends, updates and upserts, against Spark
   scheduled    The reads and CPU time of a day of runs on a table with a long history
   incremental  The metadata that a run reads and writes, with up to a million files or 1,000 tables
@@ -68,7 +69,10 @@ tpch() {
 }
 
 # scale runs the named script in internal/testing/bench with the settings that harness.py expects.
+# Further arguments replace the command that starts Python.
 scale() {
+	local python=("${@:2}")
+	[ "$#" -gt 1 ] || python=("$cache/engines-bench/bin/python")
 	[ "$(uname)" = Linux ] || die "the $1 benchmark needs Linux"
 	scripts/setup.sh test
 	scripts/setup.sh bench
@@ -77,7 +81,7 @@ scale() {
 
 	export BENCH_DIR=${BENCH_DIR:-$cache/scale} BENCH_COMPACTOR=${BENCH_COMPACTOR:-bin/compactor}
 	PATH=$root/bin:$cache/minio-$minio_version/bin:$cache/rclone/bin:$java_home/bin:$PATH CLASSPATH="$cache/reference-catalog/*" \
-		"$cache/engines-bench/bin/python" -B "internal/testing/bench/$1.py"
+		"${python[@]}" -B "internal/testing/bench/$1.py"
 }
 
 case ${1:-} in
@@ -86,6 +90,13 @@ steady)
 	scripts/setup.sh integration
 	use_spark
 	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale steady
+	;;
+fullsize)
+	scripts/setup.sh integration
+	use_spark
+	build_devenv
+	# All servers are local, and DuckDB ignores no_proxy. The tests' Python has its Iceberg extension.
+	BENCH_TIMEOUT=${BENCH_TIMEOUT:-3600} scale fullsize env -u http_proxy -u HTTP_PROXY "$devenv" exec 3 "$cache/engines-python/bin/python"
 	;;
 queries)
 	scripts/setup.sh integration
