@@ -237,6 +237,9 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 		_, mapping := known.newValue().(*Properties)
 		if s, ok := r.readValue(mapping, label, v); ok {
 			sc.settings[full] = s
+		} else if _, isRetention := fieldOf(&Policy{}, strings.TrimPrefix(full, "defaults.")).(*Retention); isRetention && isNull(v) {
+			// A template with an unset variable must not fall back to a shorter retention.
+			r.violations.add(label, s.origin, "has no value: set a retention such as 90d, or remove the key")
 		} else {
 			r.emptyKeys = append(r.emptyKeys, label)
 		}

@@ -249,9 +249,9 @@ func TestLoad_GlueWarehouse(t *testing.T) {
 }
 
 func TestLoad_NullSectionIsAbsent(t *testing.T) {
-	c := mustLoad(t, yamlSource(minimalYAML+"storage:\n  s3:\nclaim:\ndefaults:\n  expire:\n    older_than:\ntables:\n"))
+	c := mustLoad(t, yamlSource(minimalYAML+"storage:\n  s3:\nclaim:\ndefaults:\n  expire:\n    retain_last:\ntables:\n"))
 	assert.Nil(t, c.Storage.S3)
-	assert.Equal(t, "default", c.origins["defaults.expire.older_than"].String())
+	assert.Equal(t, "default", c.origins["defaults.expire.retain_last"].String())
 
 	c = mustLoad(t, yamlSource(minimalYAML+"storage:\n  s3: {}\n"))
 	require.NotNil(t, c.Storage.S3)

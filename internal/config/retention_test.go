@@ -80,6 +80,14 @@ func TestRetention_RejectsBareMinutesInEverySource(t *testing.T) {
 	}
 }
 
+func TestRetention_RejectsEmptyValue(t *testing.T) {
+	for _, format := range []string{"defaults: {%s}", "tables: [{match: a.b, %s}]"} {
+		_, err := Load(yamlSource(minimalYAML + fmt.Sprintf(format, "expire: {older_than: }")))
+		require.ErrorContains(t, err, "expire.older_than: has no value")
+		mustLoad(t, yamlSource(minimalYAML+fmt.Sprintf(format, "compact: {where: }")))
+	}
+}
+
 func TestRetention_AcceptsMinutesAsNumber(t *testing.T) {
 	c := mustLoad(t, yamlSource(minimalYAML))
 	props := map[string]string{"history.expire.max-snapshot-age-ms": "180000"}
