@@ -89,6 +89,10 @@ func TestSelect_WarnsAboutUnmatchedGlobs(t *testing.T) {
 	require.Equal(t, 2, strings.Count(r.stderr, "matches no table"), r.stderr)
 	require.Contains(t, r.stderr, `"glob":"sales.oders"`)
 	require.Contains(t, r.stderr, `"glob":"slaes.*","origin":"file `+config+`:4"`)
+
+	r = f.compactor("expire", "--config", config, "s*")
+	require.Equal(t, 1, strings.Count(r.stderr, "matches no table"), r.stderr)
+	require.NotContains(t, f.compactor("expire", "--config", config, "hr.*").stderr, "matches no table")
 }
 
 // withPolicies returns a fixture whose configuration is a copy of config with further sections.

@@ -71,13 +71,13 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	}
 	s.Names = slices.Clone(s.Names)
 
-	// Start recording which globs match. With All, that includes the globs of the configuration.
+	// Start recording which globs match. That includes the configuration's patterns within the selected globs.
 	s.matched = map[string]bool{}
 	for _, glob := range slices.Concat(s.included(), s.Exclude) {
 		s.matched[glob] = false
 	}
-	if s.All {
-		for _, t := range r.Config.Tables {
+	for _, t := range r.Config.Tables {
+		if s.covers(r.Config, t.Match) {
 			s.matched[t.Match] = false
 		}
 	}
@@ -121,7 +121,7 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 			}
 			listed = append(listed, ident)
 			r.detectCaseSensitivity(ctx, ident, globs...)
-			if slices.ContainsFunc(globs, func(glob string) bool { return r.Config.Matches(glob, policyName(ident)) }) {
+			if s.covers(r.Config, policyName(ident)) {
 				add(ident)
 			}
 		}
@@ -206,6 +206,11 @@ func (s Selection) included() []string {
 	return s.Globs
 }
 
+// covers reports whether one of the selected globs matches a table's name, or a pattern as it is written.
+func (s Selection) covers(cfg *config.Config, name string) bool {
+	return slices.ContainsFunc(s.included(), func(glob string) bool { return cfg.Matches(glob, name) })
+}
+
 // recordMatches marks the globs for which matches returns true.
 func (s Selection) recordMatches(matches func(glob string) bool) {
 	for glob := range s.matched {
@@ -219,11 +224,11 @@ func (s *Selection) recordUnlisted(ns table.Identifier) {
 	s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
 }
 
-// unmatchedEntries returns the tables entries of the configuration that match no table. Only a selection
-// of all tables can find any.
+// unmatchedEntries returns the tables entries of the configuration that match no table. It finds only those
+// that the selected globs cover.
 func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.TablePolicy) {
 	for _, entry := range cfg.Tables {
-		if s.All && !s.matched[entry.Match] {
+		if s.covers(cfg, entry.Match) && !s.matched[entry.Match] {
 			unmatched = append(unmatched, entry)
 		}
 	}
@@ -271,7 +276,7 @@ func (r *Runner) Gone(s Selection, outcomes map[string]error) func(name string) 
 				return false
 			}
 		}
-		return slices.ContainsFunc(s.included(), func(glob string) bool { return r.Config.Matches(glob, policyName(ident)) })
+		return s.covers(r.Config, policyName(ident))
 	}
 }
 
