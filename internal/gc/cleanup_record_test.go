@@ -235,3 +235,21 @@ func TestCleanup_OrphanRemovalKeepsItsGracePeriod(t *testing.T) {
 	f.AgeTrash(steptest.TenDays)
 	require.Zero(t, f.TrashOrphans().Trash.Purged)
 }
+
+func TestCleanup_ResumesOutsideTheLocationAfterOrphanRemoval(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	dataPath := "file://" + f.Dir + "/warehouse/elsewhere"
+	f.Settings["defaults.expire.locations"] = dataPath
+	tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.WriteDataPathKey, dataPath)), 4, 2)
+	f.RewriteAll()
+	f.WriteOrphan(tbl.Location(), "metadata/stray.avro", steptest.TenDays)
+
+	for _, expiration := range []maintenance.Step{withDeleteLimit(1), maintenance.ExpireOptions{}} {
+		mustExpire(f, expiration)
+		f.AgeAllFiles()
+		_, err := f.Apply(maintenance.OrphanOptions{})
+		require.NoError(t, err)
+	}
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}

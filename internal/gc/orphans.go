@@ -10,6 +10,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
+	"compactor/internal/avrofile"
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/metadatafile"
@@ -204,6 +206,9 @@ func (s *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	if err := s.keepPending(ctx, l); err != nil {
 		return err
 	}
+	if err := s.keepUnfinishedCleanup(ctx); err != nil {
+		return err
+	}
 	if err := s.planVersions(ctx, l, otherTrees); err != nil {
 		return err
 	}
@@ -325,6 +330,26 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 			return fmt.Errorf("%d of %d files in %s look like orphans, which exceeds the ratio limit of %g: "+
 				"%s, and set orphans.max_ratio (--max-orphan-ratio) to 1 if they can be deleted: %w", n, l.perRoot[i], l.roots[i], maxRatio, advice, outcome.ErrSkipped)
 		}
+	}
+	return nil
+}
+
+// keepUnfinishedCleanup keeps manifests and manifest lists until an expiration has finished its cleanup, if the table may have
+// files outside the roots. Only those manifests lead to such files, so they would otherwise stay forever.
+func (s *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
+	if s.orphans.count == 0 || len(s.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
+		return nil
+	}
+	_, pending, err := readPendingDeletes(ctx, s.tbl)
+	isUnfinished := func(r *pendingDelete) bool {
+		return len(r.Snapshots) > 0 && r.TableUUID == catalog.IdentityOf(s.tbl).UUID()
+	}
+	if err != nil || !slices.ContainsFunc(pending, isUnfinished) {
+		return err
+	}
+
+	if kept := s.orphans.removeFunc(func(f result.OrphanFile) bool { return avrofile.HasExtension(f.Path) }); kept > 0 {
+		s.notes = append(s.notes, "kept "+textfmt.Count(kept, "unreferenced Avro file")+" until the next expiration has finished its cleanup")
 	}
 	return nil
 }
