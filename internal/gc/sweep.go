@@ -166,6 +166,9 @@ func (s *sweep) confirmTrash(ctx context.Context) error {
 
 // giveUpTrash makes the rest of the sweep delete files at once, because space must still be freed.
 func (s *sweep) giveUpTrash(cause error) {
+	if store.IsFull(cause) && s.gracePeriod > 0 { // Unlike the other causes, it is new to the operator, so even a quiet run says so.
+		s.log.Error().Msg("the object store is full; deleting expired files without the trash")
+	}
 	s.gracePeriod = 0
 	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(cause))
 }
