@@ -257,7 +257,7 @@ func compactKeys() []*key {
 			zeroDoc: "20 to 1000 equality delete files, unless they are converted"},
 		{name: "compact.delete_ratio_threshold", doc: "This ratio of deleted rows makes a data file a candidate. Without rewrite_deletes, an equality delete record counts as one row of the data it applies to.",
 			def: "0.3", low: "0.0001", high: "1"},
-		{name: "compact.rewrite_deletes", doc: "Convert equality deletes to position deletes, or to deletion vectors in format v3. A large table waits up to 19 hours for enough of them.",
+		{name: "compact.rewrite_deletes", doc: "Convert equality deletes to position deletes, or to deletion vectors in format v3. A scan of over 200 million rows waits up to 19 hours for enough of them.",
 			def: "true"},
 		{name: keyMaxGroupSize, doc: "Maximum input size of a file group. Unless claim.max_hold is 0, bin-packed groups are also limited to twice the target size, and sorted groups by the available time and temporary space.",
 			def: "100GiB", low: "1KiB", high: "1TiB"},

@@ -21,8 +21,8 @@ const (
 // A conversion scans the key columns of the data files, however few keys it looks for. So that its cost follows new
 // data, the deletes of a large table wait until they justify that scan.
 const (
-	// cheapScanRows is the number of rows in a table that any run may scan.
-	cheapScanRows = 5_000_000
+	// cheapScanRows is the number of rows that a run may scan in each table without justification.
+	cheapScanRows = 200_000_000
 	// The rows that each key and each delete file justify.
 	scanRowsPerKey  = 1000
 	scanRowsPerFile = 100_000
@@ -109,8 +109,10 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 	needed := s.NeededEquality(func(e *snapshot.Entry) bool { return !isRewritten[e] })
 	isOverdue := func(d *snapshot.Entry) bool { return o.Now.Sub(p.files.addedAt(d)) >= maxConversionDelay }
 
-	isDue = make(map[*snapshot.Entry]bool)
-	for scope, deletes := range s.Deletes.EqualityByScope() {
+	byScope := s.Deletes.EqualityByScope()
+	pending := make(map[string]ReadCost) // by scope: the deletes that are not due, and the rows to scan for them
+	var cheapRows int64
+	for scope, deletes := range byScope {
 		var cost ReadCost
 		for _, d := range deletes {
 			if needed[d] || s.IsPartial() {
@@ -127,13 +129,27 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 			}
 		}
 		isJustified := p.Live.Rows <= cheapScanRows || scan.Rows <= scanRowsPerKey*scan.Keys+scanRowsPerFile*scan.Files
-
 		if o.ConvertDeletes && (o.EagerDeletes || isJustified || slices.ContainsFunc(deletes, isOverdue)) {
-			for _, d := range deletes {
-				isDue[d] = true
-			}
-		} else {
+			continue
+		}
+
+		cost.Rows = scan.Rows
+		pending[scope] = cost
+		if cost.Rows <= cheapScanRows {
+			cheapRows += cost.Rows
+		}
+	}
+
+	// Either all cheap scans are due or none. Each round plans again, so a choice among them would not bound the run.
+	allowsCheapScans := o.ConvertDeletes && cheapRows <= cheapScanRows
+	isDue = make(map[*snapshot.Entry]bool)
+	for scope, deletes := range byScope {
+		if cost, isPending := pending[scope]; isPending && (!allowsCheapScans || cost.Rows > cheapScanRows) {
 			waiting = ReadCost{Files: max(waiting.Files, cost.Files), Keys: max(waiting.Keys, cost.Keys)}
+			continue
+		}
+		for _, d := range deletes {
+			isDue[d] = true
 		}
 	}
 	return isDue, waiting

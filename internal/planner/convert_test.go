@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -14,12 +15,12 @@ func TestNewConversion_WaitsUntilTheScanIsJustified(t *testing.T) {
 		age          time.Duration
 		eager, isDue bool
 	}{
-		"small table":      {targets: 0.8, files: 1, keys: 1, isDue: true},
-		"large table":      {targets: 20, files: 10, keys: 1000, age: 18 * time.Hour},
-		"enough keys":      {targets: 20, files: 10, keys: 11_000, isDue: true},
-		"enough files":     {targets: 20, files: 1100, keys: 1, isDue: true},
-		"the next morning": {targets: 20, files: 1, keys: 1, age: 20 * time.Hour, isDue: true},
-		"on request":       {targets: 20, files: 1, keys: 1, eager: true, isDue: true},
+		"cheap scan":       {targets: 37, files: 1, keys: 1, isDue: true},
+		"large table":      {targets: 40, files: 10, keys: 1000, age: 18 * time.Hour},
+		"enough keys":      {targets: 40, files: 10, keys: 22_000, isDue: true},
+		"enough files":     {targets: 40, files: 2200, keys: 1, isDue: true},
+		"the next morning": {targets: 40, files: 1, keys: 1, age: 20 * time.Hour, isDue: true},
+		"on request":       {targets: 40, files: 1, keys: 1, eager: true, isDue: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newReplay(t, false)
@@ -36,15 +37,32 @@ func TestNewConversion_WaitsUntilTheScanIsJustified(t *testing.T) {
 	}
 }
 
-func TestNewConversion_WeighsEachPartition(t *testing.T) {
-	r := newReplay(t, false)
-	r.commit(0)
-	r.ingest(0, 100, 100)
-	r.ingest(1, 1, 1)
-	r.commit(time.Minute)
-	waiting := r.addEquality("0", 10_000)
-	r.addEquality("1", 10_000)
+func TestNewConversion_BoundsUnjustifiedScans(t *testing.T) {
+	targets := []float64{2000, 10, 10, 10, 10} // by partition: about 10 billion rows, and 50 million each
+	for name, c := range map[string]struct {
+		keys map[int]int64 // by partition
+		want int           // converted files
+	}{
+		"one partition":           {map[int]int64{1: 1}, 1},
+		"three partitions":        {map[int]int64{1: 1, 2: 1, 3: 1}, 3},
+		"too many partitions":     {map[int]int64{1: 1, 2: 1, 3: 1, 4: 1}, 0},
+		"one scan is justified":   {map[int]int64{1: 1, 2: 1, 3: 1, 4: 60_000}, 4},
+		"a large partition waits": {map[int]int64{0: 1, 1: 1, 2: 1}, 2},
+	} {
+		r := newReplay(t, false)
+		r.commit(0)
+		for part, size := range targets {
+			r.ingest(part, 10, size)
+		}
+		r.commit(time.Minute)
+		for part, keys := range c.keys {
+			r.addEquality(strconv.Itoa(part), keys)
+		}
 
-	require.Equal(t, 1, r.run())
-	require.Contains(t, r.entries, waiting)
+		r.options.ConvertDeletes = false
+		require.Zero(t, r.convert(), name)
+		r.options.ConvertDeletes = true
+		require.Equal(t, c.want, r.convert(), name)
+		require.Zero(t, r.convert(), "%s: the next round", name)
+	}
 }

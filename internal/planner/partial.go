@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
@@ -78,10 +79,17 @@ func (p *Plan) dependsOnUnread(g Group) bool {
 // hasUnplannedDeletes reports whether the deletes of unread files may call for a rewrite, a merge or a conversion.
 func (p *Plan) hasUnplannedDeletes() bool {
 	counts := make(map[string]int)
+	equalityFiles := 0
 	for _, d := range p.Snapshot.UnplannedDeletes() {
 		if counts[d.Scope()]++; counts[d.Scope()] >= maxUnplannedDeletes || p.Request.Options.DeleteFileThreshold > 0 {
 			return true
 		}
+		equalityFiles += boolToInt(d.File.ContentType() == iceberg.EntryContentEqDeletes)
+	}
+
+	// Only a full plan can tell whether a conversion is cheap. Once it has let deletes wait, the totals decide.
+	if p.Request.Options.ConvertDeletes && equalityFiles > 0 && equalityFiles == p.Live.EqualityFiles {
+		return true
 	}
 	isDue, _ := p.findDueDeletes(nil)
 	return len(isDue) > 0
