@@ -27,7 +27,7 @@ func compactReason(s result.Step, err error) string {
 		return s.Skipped[0].String()
 	case result.CompactionPlanned:
 		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") + sizeClause(s.Plan.Total.Bytes) + countClause(" into %s", s.Plan.Total.Outputs, "file") +
-			countClause(" and convert %s", s.Plan.EqualityFiles, "equality delete file") +
+			countClause(" and convert %s"+vectorsClause(s), s.Plan.EqualityFiles, "equality delete file") +
 			countClause(" and merge or remove %s", s.Plan.DeleteFiles, "delete file") +
 			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)
 	case result.Compacted:
@@ -57,7 +57,7 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason = textfmt.Count(commits, "commit")
 	}
 
-	reason += countClause("; %s converted", s.DeletesConverted, "equality delete file")
+	reason += countClause("; %s converted"+vectorsClause(s), s.DeletesConverted, "equality delete file")
 	reason += countClause("; %s removed", s.DeletesRemoved, "delete file")
 	if s.DeletesAdded > 0 {
 		reason += fmt.Sprintf(", %d written", s.DeletesAdded)
@@ -71,6 +71,14 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason += ": " + err.Error()
 	}
 	return reason
+}
+
+// vectorsClause names deletion vectors as the result of a conversion, because some readers do not support them.
+func vectorsClause(s result.Step) string {
+	if s.UsesVectors {
+		return " to deletion vectors"
+	}
+	return ""
 }
 
 // conversionAdvice returns a note on the equality deletes that are not converted, or "".

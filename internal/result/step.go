@@ -37,6 +37,7 @@ type Step struct {
 	UnchangedSince    time.Time          `json:"unchanged_since,omitzero"`    // set if the result repeats that of an earlier run
 	DeletesAdded      int                `json:"delete_files_written,omitempty"`
 	DeletesConverted  int                `json:"equality_delete_files_converted,omitempty"` // included in DeletesRemoved
+	UsesVectors       bool               `json:"-"`                                         // new deletes are deletion vectors
 	EqualityFiles     int                `json:"equality_delete_files_left,omitempty"`
 	EqualityKeys      int64              `json:"equality_delete_records_left,omitempty"`
 	EqualityPerQuery  int                `json:"equality_delete_files_per_query,omitempty"` // the most that stay in a partition

@@ -55,19 +55,19 @@ func (h hookedConverter) ConvertDeletes(ctx context.Context, tbl *table.Table, f
 }
 
 func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
-	for _, version := range []string{"2", "3"} {
+	for version, target := range map[string]string{"2": "", "3": " to deletion vectors"} {
 		f, o := steptest.New(t, steptest.Options{}), steptest.ConvertOptions()
 		f.CreateWithEqualityDeletes(version)
 		data, rows := tabletest.Files(t, f.Load()), tabletest.Rows(t, f.Load())
 
 		rep, err := f.Apply(steptest.DryRun(o, true))
 		require.NoError(t, err)
-		require.Equal(t, "would rewrite 0 data files and convert 1 equality delete file", rep.Reason)
+		require.Equal(t, "would rewrite 0 data files and convert 1 equality delete file"+target, rep.Reason)
 
 		f.Commit.MaxRounds = 1
 		rep, err = f.Apply(o)
 		require.NoError(t, err)
-		require.Regexp(t, "^1 commit; 1 equality delete file converted", rep.Reason)
+		require.Regexp(t, "^1 commit; 1 equality delete file converted"+target+";", rep.Reason)
 		require.Equal(t, []int{1, 0}, []int{rep.DeletesConverted, rep.EqualityFiles})
 		require.ElementsMatch(t, data, tabletest.Files(t, f.Load()))
 		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
@@ -82,6 +82,37 @@ func TestConvert_ReplacesEqualityDeletes(t *testing.T) {
 		require.Contains(t, []table.Operation{table.OpDelete, table.OpOverwrite}, f.Load().CurrentSnapshot().Summary.Operation)
 		require.Equal(t, p.SequenceNumber, p.Snapshot.Deletes.All[0].Sequence)
 	}
+}
+
+// The guide recommends these steps for readers that support equality deletes, but not deletion vectors.
+func TestConvert_CanBeUndone(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "3")), 3, 100)
+	requireCompactionLeaves := func(want ...iceberg.FileFormat) {
+		t.Helper()
+		rows := tabletest.Rows(t, f.Load())
+		_, err := f.Apply(maintenance.CompactOptions{MinFileSize: 1})
+		require.NoError(t, err)
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+		var formats []iceberg.FileFormat
+		for _, d := range currentPlan(f).Snapshot.Deletes.All {
+			formats = append(formats, d.File.FileFormat())
+		}
+		require.Equal(t, want, formats)
+	}
+
+	f.DeleteKeys(5, 1)
+	requireCompactionLeaves(iceberg.PuffinFile)
+
+	f.Settings["defaults.compact.rewrite_deletes"] = "false"
+	requireCompactionLeaves(iceberg.PuffinFile)
+	f.Settings["defaults.compact.delete_file_threshold"] = "1"
+	requireCompactionLeaves()
+
+	delete(f.Settings, "defaults.compact.delete_file_threshold")
+	f.DeleteKeys(6, 1)
+	requireCompactionLeaves(iceberg.ParquetFile)
 }
 
 func TestConvert_ReplacesBacklogRule(t *testing.T) {

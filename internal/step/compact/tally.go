@@ -88,6 +88,7 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	rep := t.rep
 	rep.Groups = t.earlierGroups + len(plan.Groups)
 	rep.SortedBy = plan.SortedBy()
+	rep.UsesVectors = tbl.Metadata().Version() >= 3
 	if plan.Snapshot != nil {
 		rep.ManifestsSkipped = plan.Snapshot.CountUnread()
 	}
