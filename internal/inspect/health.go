@@ -28,7 +28,7 @@ type Health struct {
 	Compaction     CompactionEstimate `json:"compaction"`
 	Orphans        *Orphans           `json:"orphans,omitempty"` // nil unless an estimate was requested
 	Steps          []StepPrediction   `json:"steps,omitempty"`
-	Notes          []string           `json:"notes,omitempty"` // problems that maintenance cannot fix
+	Notes          []string           `json:"notes,omitempty"` // problems that default maintenance does not fix
 	History        []Point            `json:"-"`               // for the charts of the HTML report
 }
 

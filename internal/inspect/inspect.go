@@ -104,9 +104,22 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
-	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now)}
+	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote()}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
+}
+
+// positionsNote returns advice on position delete files that slow queries, or "".
+func (t *healthCollector) positionsNote() string {
+	const problem = "position delete files slow queries, and can make scans in DuckDB 5 to 10 times slower; "
+	switch {
+	case t.opts.Where != "" || !t.cost.HasSlowPositions(): // A condition limits the rows, but not the deletes.
+		return ""
+	case t.meta.Version() >= 3:
+		return problem + "compact --rewrite-deletes turns them into deletion vectors"
+	default:
+		return problem + "upgrade to format version 3 if all readers support deletion vectors, or lower compact.delete_ratio_threshold"
+	}
 }
 
 // addSnapshot counts every live entry of the current snapshot.
