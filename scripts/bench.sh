@@ -13,6 +13,7 @@ Usage: make bench NAME=...
   steady       The cost of scheduled runs on a growing table, against Spark
   fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
   queries      The cost of queries after appends, updates and upserts, against Spark
+  upserts      The cost of queries on 40 million rows with each kind of delete file
   scheduled    The reads and CPU time of a day of runs on a table with a long history
   incremental  The metadata that a run reads and writes, with up to a million files or 1,000 tables
   latency      Small files on S3 with 30 ms of latency, throttling and stalls, against rclone
@@ -98,15 +99,15 @@ fullsize)
 	# All servers are local, and DuckDB ignores no_proxy. The tests' Python has its Iceberg extension.
 	BENCH_TIMEOUT=${BENCH_TIMEOUT:-3600} scale fullsize env -u http_proxy -u HTTP_PROXY "$devenv" exec 3 "$cache/engines-python/bin/python"
 	;;
-queries)
+queries | upserts)
 	scripts/setup.sh integration
-	scripts/setup.sh streams
+	[ "$1" = upserts ] || scripts/setup.sh streams
 	use_spark
 	sqlite=("$cache"/oracle/sqlite-jdbc-*.jar)
 	export BENCH_FLINK_JARS="$cache/flink/*:${sqlite[0]}" BENCH_JAVA_JARS="$cache/oracle/*" TPCH_DIR=${TPCH_DIR:-$cache/tpch}
 	# Spark is not timed here, and its jobs are too short to repay the optimizing compiler.
 	export SPARK_SUBMIT_OPTS='-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=256m -XX:+UseSerialGC'
-	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale queries
+	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale "$1"
 	;;
 tpch) tpch tpch ;;
 convert) TPCH_TOOLS=compactor tpch convert ;;

@@ -98,29 +98,32 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 	return b.String()
 }
 
-// TestDocs_QueryChart checks that the README's chart shows the upserted table of docs/results/queries.csv.
+// TestDocs_QueryChart checks that the README's chart shows the scans of docs/results/upserts.csv.
 func TestDocs_QueryChart(t *testing.T) {
-	const title = "CPU time to scan a table after 12 batches of Flink upserts"
-	const left, pixelsPerSecond, rowHeight = 260, 32, 26
+	const title = "CPU time to scan 40 million rows after upserts have updated 10% of them"
+	const left, barWidth, rowHeight = 300, 270, 26
 	readers := []struct{ name, column string }{{"DuckDB", "DuckDB scan"}, {"Iceberg Java", "Java scan"}}
-	bars := []struct{ name, maintenance, class string }{
-		{"without maintenance", "No maintenance", "none"},
-		{"with compactor", "compactor", "compactor"},
+	bars := []struct{ name, deletes, updated, class string }{
+		{"without maintenance", "Equality deletes", "10%", "none"},
+		{"compactor, format version 2", "Position delete files", "10%", "compactor"},
+		{"compactor, format version 3", "Deletion vectors", "10%", "compactor"},
+		{"before the upserts", "None", "0%", "none"},
 	}
 	captions := []string{
-		"Measured right after a run. New upserts slow scans again until the next run, in DuckDB to over 10 s.",
-		"500,000 initial rows, 2 MB target file size, two cores. Lower is better.",
+		"Measured right after a default compaction. New upserts slow scans again until the next run.",
+		"Lower is better. Each reader has its own scale.",
 	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, chartHeader, 222, title)
+	fmt.Fprintf(&b, chartHeader, 326, title)
 	fmt.Fprintf(&b, `<text x="8" y="22" font-size="15" font-weight="600">%s</text>`+"\n", title)
 	y := 42
 	for _, reader := range readers {
 		fmt.Fprintf(&b, `<text x="8" y="%d" font-weight="600">%s</text>`+"\n", y+15, reader.name)
+		slowest, _ := readUpsertScan(t, bars[0].deletes, bars[0].updated, reader.column)
 		for _, bar := range bars {
-			seconds, label := readUpsertScan(t, bar.maintenance, reader.column)
-			width := seconds * pixelsPerSecond
+			seconds, label := readUpsertScan(t, bar.deletes, bar.updated, reader.column)
+			width := barWidth * seconds / slowest
 			fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, left-8, y+15, bar.name)
 			fmt.Fprintf(&b, `<rect class="%s" x="%d" y="%d" width="%.0f" height="20"/>`, bar.class, left, y, width)
 			fmt.Fprintf(&b, `<text x="%.0f" y="%d">%s</text>`+"\n", left+width+6, y+15, label)
@@ -136,20 +139,17 @@ func TestDocs_QueryChart(t *testing.T) {
 }
 
 // readUpsertScan returns the CPU time of a scan of the upserted table. It is a lower bound if the scan was stopped.
-func readUpsertScan(t *testing.T, maintenance, column string) (seconds float64, label string) {
+func readUpsertScan(t *testing.T, deletes, updated, column string) (seconds float64, label string) {
 	t.Helper()
-	rows := readResults(t, "queries.csv")
-	i := slices.IndexFunc(rows, func(row map[string]string) bool {
-		return row["Workload"] == "Flink upserts, v2" && row["Maintenance"] == maintenance
-	})
-	require.NotEqual(t, -1, i, "queries.csv lacks the upserts with %q", maintenance)
+	rows := readResults(t, "upserts.csv")
+	i := slices.IndexFunc(rows, func(row map[string]string) bool { return row["Deletes"] == deletes && row["Updated rows"] == updated })
+	require.NotEqual(t, -1, i, "upserts.csv lacks %q at %s", deletes, updated)
 
-	cpu, _, _ := strings.Cut(rows[i][column], " / ")
-	if _, err := fmt.Sscanf(cpu, "over %g s", &seconds); err == nil {
-		return seconds, cpu + " (stopped)"
-	}
-	milliseconds, err := strconv.ParseFloat(strings.ReplaceAll(cpu, ",", ""), 64)
+	cpu, isStopped := strings.CutPrefix(rows[i][column], "over ")
+	seconds, err := strconv.ParseFloat(cpu, 64)
 	require.NoError(t, err)
-	seconds = milliseconds / 1000
-	return seconds, fmt.Sprintf("%.2g s", seconds)
+	if isStopped {
+		return seconds, "over " + cpu + " s (stopped)"
+	}
+	return seconds, fmt.Sprintf("%.1f s", seconds)
 }

@@ -4,18 +4,21 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Scanner;
+import org.apache.hadoop.conf.Configuration;
 import org.apache.iceberg.BaseTable;
 import org.apache.iceberg.StaticTableOperations;
 import org.apache.iceberg.aws.s3.S3FileIO;
 import org.apache.iceberg.data.IcebergGenerics;
 import org.apache.iceberg.expressions.Expressions;
+import org.apache.iceberg.hadoop.HadoopFileIO;
+import org.apache.iceberg.io.FileIO;
 
 /** Queries TPC-H orders with Iceberg's generic reader. Reader in queries.py describes the protocol. */
 public class ReadOrders {
   public static void main(String[] args) throws Exception {
-    var stores = new HashMap<String, S3FileIO>();
+    var stores = new HashMap<String, FileIO>();
     for (var input = new Scanner(System.in); input.hasNext(); ) {
-      S3FileIO store = stores.computeIfAbsent(input.next(), ReadOrders::connect);
+      FileIO store = stores.computeIfAbsent(input.next(), ReadOrders::connect);
       String metadata = input.next();
       String filter = input.next();
       String value = input.next();
@@ -41,7 +44,10 @@ public class ReadOrders {
     System.exit(0);
   }
 
-  private static S3FileIO connect(String address) {
+  private static FileIO connect(String address) {
+    if (address.equals("local")) {
+      return new HadoopFileIO(new Configuration());
+    }
     var store = new S3FileIO();
     store.initialize(Map.of("s3.endpoint", "http://" + address, "s3.path-style-access", "true"));
     return store;

@@ -34,7 +34,7 @@ COMMANDS = {"compactor": ["run"], "binpack": ["compact", "--strategy", "binpack"
 QUIET_HOURS = 48
 CPU_LIMIT = 10  # Seconds for a query in DuckDB, which can take minutes to apply equality deletes.
 READERS = {
-    "DuckDB": [os.environ["BENCH_DUCKDB_PYTHON"], "-B", harness.HERE / "read_orders.py", str(CPU_LIMIT)],
+    "DuckDB": [os.environ["BENCH_DUCKDB_PYTHON"], "-B", harness.HERE / "read_orders.py"],
     "Java": ["java", "-XX:+UseSerialGC", "-Dslf4j.internal.verbosity=ERROR", "-cp", os.environ["BENCH_JAVA_JARS"], harness.HERE / "ReadOrders.java"],
 }
 TITLES = [f"{engine} {query}" for query in ("scan", "lookup") for engine in READERS]
@@ -62,32 +62,40 @@ class Reader:
 
     It reads lines of `ADDRESS METADATA_FILE FILTER VALUE`. FILTER is `since` for the orders from a date on, or a column
     that must equal the value. For each line, it prints the number of matching orders, their total price and its CPU
-    seconds. It dies of SIGPROF if it reaches a CPU limit.
+    seconds. DuckDB dies of SIGPROF if it reaches the CPU limit. The ADDRESS of the local disk is `local`.
     """
 
-    def __init__(self, engine):
+    def __init__(self, engine, cpu_limit=CPU_LIMIT):
         self.engine = engine
+        self.command = [*READERS[engine], str(cpu_limit)]
         self.start()
 
     def start(self):
         env = s3.client_env("") | {"PATH": os.environ["PATH"]}
-        self.process = subprocess.Popen(READERS[self.engine], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)
+        self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)
+
+    def run(self, address, metadata, query, result):
+        """Runs a query and checks its result. Returns its CPU seconds, or None if it was stopped."""
+        print(address, metadata, query, file=self.process.stdin, flush=True)
+        response = self.process.stdout.readline()
+        if not response:
+            expect("exit status of the reader", self.process.wait(), -signal.SIGPROF)
+            self.start()
+            return None
+
+        count, total, seconds = response.split()
+        expect(f"result of {self.engine} for {query} in {metadata}", (int(count), decimal.Decimal(total)), result)
+        return float(seconds)
 
     def measure(self, proxy, metadata, expected):
         """Runs and checks the queries that are the keys of expected. Returns their mean Cost, or STOPPED."""
         before = proxy.counters()
         cpu = 0
         for query, result in expected.items():
-            print(proxy.url.removeprefix("http://"), metadata, query, file=self.process.stdin, flush=True)
-            response = self.process.stdout.readline()
-            if not response:
-                expect("exit status of the reader", self.process.wait(), -signal.SIGPROF)
-                self.start()
+            seconds = self.run(proxy.url.removeprefix("http://"), metadata, query, result)
+            if seconds is None:
                 return STOPPED
-
-            count, total, seconds = response.split()
-            expect(f"result of {self.engine} for {query} in {metadata}", (int(count), decimal.Decimal(total)), result)
-            cpu += float(seconds)
+            cpu += seconds
 
         after = proxy.counters()
         totals = 1000 * cpu, (after["bytes"] - before["bytes"]) / 2**20, after["requests"] - before["requests"]

@@ -93,7 +93,6 @@ def upsert(table, checkpoints, key):
     The key must be the first column, and its maximum must grow with each checkpoint.
     """
     spark = session()
-    iceberg = spark._jvm.org.apache.iceberg
     target = load(table)
 
     def copy(path):
@@ -111,17 +110,26 @@ def upsert(table, checkpoints, key):
             files.sort(key=lambda file: file.readable_metrics[key].upper_bound)
             return [copy(Path(file.file_path.removeprefix("file:"))) for file in files]
 
+    for _, rows, keys in zip(checkpoints, stage("*"), stage(key), strict=True):
+        commit_files(target, rows, keys)
+
+
+def commit_files(target, rows, keys=None):
+    """Commits a data file to a loaded table, and optionally an equality delete file for its first column."""
+    spark = session()
+    iceberg = spark._jvm.org.apache.iceberg
+
     def describe(builder, path):
         file = target.io().newInputFile(path)
         metrics = iceberg.parquet.ParquetUtil.fileMetrics(file, iceberg.MetricsConfig.getDefault())
         return builder.withPath(path).withFileSizeInBytes(file.getLength()).withMetrics(metrics).build()
 
-    key_ids = spark.sparkContext._gateway.new_array(spark._jvm.int, 1)
-    key_ids[0] = 1
-    for _, rows, keys in zip(checkpoints, stage("*"), stage(key), strict=True):
-        data = describe(iceberg.DataFiles.builder(target.spec()), rows)
-        deletes = describe(iceberg.FileMetadata.deleteFileBuilder(target.spec()).ofEqualityDeletes(key_ids), keys)
-        target.newRowDelta().addRows(data).addDeletes(deletes).commit()
+    delta = target.newRowDelta().addRows(describe(iceberg.DataFiles.builder(target.spec()), rows))
+    if keys:
+        key_ids = spark.sparkContext._gateway.new_array(spark._jvm.int, 1)
+        key_ids[0] = 1
+        delta.addDeletes(describe(iceberg.FileMetadata.deleteFileBuilder(target.spec()).ofEqualityDeletes(key_ids), keys))
+    delta.commit()
 
 
 def rewrite(metadata, warmup_files, order, scratch, limit):
