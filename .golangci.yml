@@ -69,7 +69,7 @@ linters:
             compactor/internal/catalog, compactor/internal/commit, compactor/internal/config, compactor/internal/gc,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
             compactor/internal/parquet/rowsort, compactor/internal/planner, compactor/internal/report,
-            compactor/internal/result, compactor/internal/store, compactor/internal/tablename, compactor/internal/version,
+            compactor/internal/result, compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/version,
             compactor/pkg/claim]
           deny: *module
         report:
@@ -136,7 +136,7 @@ linters:
           files: ["**/internal/gc/**", "!$test"]
           list-mode: lax
           allow: [
-            compactor/internal/catalog, compactor/internal/check, compactor/internal/gc/streams,
+            compactor/internal/avrofile, compactor/internal/catalog, compactor/internal/check, compactor/internal/gc/streams,
             compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
             compactor/internal/planner, compactor/internal/result, compactor/internal/store, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/trash]
