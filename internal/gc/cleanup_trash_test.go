@@ -2,6 +2,7 @@ package gc_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -67,12 +68,14 @@ func isOnDeadFile(c storetest.Call, op storetest.Op) bool {
 	return c.Op == op && strings.HasSuffix(c.Path, "-dead.parquet")
 }
 
+func (d *deadFiles) withSuffix(suffix string) []string {
+	return slices.DeleteFunc(d.Files(), func(path string) bool { return !strings.HasSuffix(path, suffix) })
+}
+
 func (d *deadFiles) requireCounts(inPlace, inTrash int) {
 	d.T.Helper()
-	count := func(suffix string) int {
-		return len(slices.DeleteFunc(d.Files(), func(path string) bool { return !strings.HasSuffix(path, suffix) }))
-	}
-	require.Equal(d.T, []int{inPlace, inTrash}, []int{count("-dead.parquet"), count("-dead.parquet.trashed")})
+	require.Len(d.T, d.withSuffix("-dead.parquet"), inPlace)
+	require.Len(d.T, d.withSuffix("-dead.parquet.trashed"), inTrash)
 }
 
 // limitSpace lets the store hold the given number of further dead files.
@@ -107,6 +110,21 @@ func TestTrash_NeedsLittleExtraSpace(t *testing.T) {
 			d.requireCounts(0, 12)
 		}
 	})
+}
+
+// The record of the files that were out of scope has no sizes.
+func TestTrash_MovesRecordedFilesInChunks(t *testing.T) {
+	t.Parallel()
+	for _, step := range []maintenance.Step{maintenance.ExpireOptions{}, withDeleteLimit(100)} {
+		d := newDeadFiles(t, maintenance.OrphanOptions{}, fullSize)
+		record, err := json.Marshal([]map[string]any{{"table-uuid": d.Load().Metadata().TableUUID(), "outside": d.withSuffix("-dead.parquet")}})
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(d.WriteOrphan(d.Load().Location(), "_compactor/cleanup.json", 0), record, 0o600))
+
+		d.limitSpace(4)
+		mustExpire(d.Fixture, step)
+		d.requireCounts(0, 12)
+	}
 }
 
 func TestTrash_StopsAtDeadlineAfterOneChunk(t *testing.T) {

@@ -269,10 +269,11 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 	return nil
 }
 
-// measure finds the sizes of statistics files, and removes from b the files that an earlier run has deleted.
+// measure finds the sizes of statistics files and of recorded files, which no manifest has, and removes from b the
+// files that an earlier run has deleted.
 func (s *sweep) measure(ctx context.Context, b *batch) {
 	isCheckedLater := s.opts.Budget != nil && !s.opts.DryRun // by limitToBudget
-	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && b.stage != stageStatistics {
+	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && len(b.sizes) > 0 {
 		return
 	}
 
