@@ -60,5 +60,5 @@ func (c *Cleanup) probeTrash(ctx context.Context, tbl *table.Table) error {
 
 func trashRequiredError(cause error) error {
 	return outcome.Mark(outcome.ErrSkipped,
-		fmt.Errorf("%w; expire.use_trash requires the trash, so set it to false (--use-trash=false) to delete files at once", cause))
+		fmt.Errorf("%w; the trash is required; to delete files at once, turn off expire.use_trash (--use-trash=false)", cause))
 }

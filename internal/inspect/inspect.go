@@ -116,7 +116,7 @@ func (t *healthCollector) positionsNote() string {
 	case t.opts.Where != "" || !t.cost.HasSlowPositions(): // A condition limits the rows, but not the deletes.
 		return ""
 	case t.meta.Version() >= 3:
-		return problem + "compact --rewrite-deletes turns them into deletion vectors"
+		return problem + "turn them into deletion vectors with compact --rewrite-deletes"
 	default:
 		return problem + "upgrade to format version 3 if all readers support deletion vectors, or lower compact.delete_ratio_threshold"
 	}

@@ -35,7 +35,7 @@ func (e ReadLimitError) Memory() int64 {
 }
 
 func (e ReadLimitError) Error() string {
-	return fmt.Sprintf("%s is %v; raise --memory to %dMiB times --parallel", textfmt.Bytes(e.Size), ErrReadLimit, e.Memory()>>20)
+	return fmt.Sprintf("%s is %v; raise --memory to %dMiB for each concurrent table", textfmt.Bytes(e.Size), ErrReadLimit, e.Memory()>>20)
 }
 
 func (ReadLimitError) Unwrap() error { return ErrReadLimit }
