@@ -72,7 +72,9 @@ func TestPolicy_MergesMediumFilesOnlyOnRequest(t *testing.T) {
 		{"cluster-by", "id, s"}:   true,
 	} {
 		f := newScheduledTable(t)
-		tabletest.AppendFiles(t, f.Load(), 4, 2)
+		for range 4 { // The files overlap.
+			tabletest.Append(t, f.Load(), tabletest.SequentialRows(0, 4))
+		}
 		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{
 			table.WriteTargetFileSizeBytesKey: itoa(3 * tabletest.LargestFileSize(t, f.Load())),
 			"compactor.compact." + setting[0]: setting[1],

@@ -244,7 +244,7 @@ func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df iceberg.DataFile) {
 	size := df.FileSizeBytes()
 	small := size < t.opts.MinFileSize
-	medium := planner.Options{TargetFileSize: t.opts.TargetFileSize, MinFileSize: t.opts.MinFileSize, RequireGain: t.opts.RequireGain}.IsMedium(df, t.sorting)
+	sizes := planner.Options{TargetFileSize: t.opts.TargetFileSize, MinFileSize: t.opts.MinFileSize, RequireGain: t.opts.RequireGain}
 	t.Data.Files++
 	t.Data.Bytes += size
 	t.Data.Rows += df.Count()
@@ -252,7 +252,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		t.Data.SmallFiles++
 		t.Data.SmallBytes += size
 	}
-	if medium {
+	if sizes.IsMedium(df, t.sorting) {
 		t.Data.MediumFiles++
 	}
 	if size > t.opts.MaxFileSize {
@@ -285,7 +285,7 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 		p.SmallFiles++
 		p.SmallBytes += size
 	}
-	if small && !medium {
+	if small && !sizes.IsMedium(df, sortorder.Sorting{}) { // Only a plan knows which files lack an order.
 		p.tiers.Add(size)
 	}
 }

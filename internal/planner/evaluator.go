@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -38,6 +39,7 @@ type evaluator struct {
 	// These are computed on first use.
 	backlog   *backlog
 	lastWrite map[string]int64
+	disjoint  map[*snapshot.Entry]bool
 }
 
 // evaluate returns a data file with its deletes, and the reasons to rewrite it.
@@ -58,7 +60,7 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
 	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 
-	m.lacksLayout = m.small && lacksOrder(e, v.sorting)
+	m.lacksLayout = m.small && lacksOrder(e, v.sorting) && !v.hasOwnRange(e)
 
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
@@ -76,6 +78,37 @@ func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
 	id := e.File.SortOrderID()
 	isSorted := id != nil && *id == declared.ID && *id != table.UnsortedSortOrderID
 	return len(declared.Keys) > 0 && !isSorted && !isOutput(e)
+}
+
+// hasOwnRange reports whether a medium file overlaps none of the other medium and full-size files that writers have added to
+// its partition. Many writers sort without recording it. Lookups already skip such files, and a merge could only widen them.
+func (v *evaluator) hasOwnRange(e *snapshot.Entry) bool {
+	if v.options.hasWrongSize(e) || v.sorting.Keys[0].Curve != nil {
+		return false
+	}
+	if v.disjoint == nil {
+		v.disjoint = make(map[*snapshot.Entry]bool)
+		for _, data := range v.snapshot.ByPartition() {
+			v.markDisjoint(slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
+				return len(e.Ranges) == 0 || isOutput(e) || v.options.hasWrongSize(e)
+			}))
+		}
+	}
+	return v.disjoint[e]
+}
+
+// markDisjoint marks the files whose range at most touches those of the others. A single file shows no order.
+func (v *evaluator) markDisjoint(files []*snapshot.Entry) {
+	slices.SortFunc(files, func(a, b *snapshot.Entry) int {
+		return cmp.Or(cmp.Compare(a.Ranges[0].Low, b.Ranges[0].Low), cmp.Compare(a.Ranges[0].High, b.Ranges[0].High))
+	})
+	highest := ""
+	for i, e := range files {
+		r := e.Ranges[0]
+		overlapsNext := i+1 < len(files) && files[i+1].Ranges[0].Low < r.High
+		v.disjoint[e] = len(files) > 1 && r.Low >= highest && !overlapsNext
+		highest = max(highest, r.High)
+	}
 }
 
 // closestDeleteRatio returns the ratio of deleted rows that came closest to its threshold, and that threshold.

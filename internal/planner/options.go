@@ -212,8 +212,8 @@ func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	return entrySize(e) < limit || o.isOversized(e.File)
 }
 
-// IsMedium reports whether a data file is below MinFileSize, but too large for a merge to pay. Both that size and
-// TargetFileSize must be set.
+// IsMedium reports whether a data file is below MinFileSize, but too large for a merge to pay, and cannot lack the
+// declared order. Both MinFileSize and TargetFileSize must be set.
 func (o Options) IsMedium(df iceberg.DataFile, declared sortorder.Sorting) bool {
 	e := &snapshot.Entry{File: df}
 	return entrySize(e) < o.MinFileSize && !o.hasWrongSize(e) && !lacksOrder(e, declared)

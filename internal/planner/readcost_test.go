@@ -102,3 +102,29 @@ func TestPlan_AppliesDeclaredOrderToMediumFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestPlan_LeavesMediumFilesWithDisjointRanges(t *testing.T) {
+	r := newReplay(t, true)
+	for _, i := range r.random.Perm(12) {
+		r.commit(time.Hour)
+		r.addData("0", ".parquet", replayTarget/3, float64(100*i), float64(100*i+100))
+		require.Zero(t, r.run())
+	}
+
+	r.ingest(0, 5, 0.01)
+	require.Equal(t, 5, r.run(), "only the tiny files")
+	require.Zero(t, r.run())
+
+	r.addData("0", ".parquet", replayTarget/3, 50, 350)
+	require.Equal(t, 6, r.run(), "the new file, the four that it overlaps, and the small output")
+}
+
+func TestPlan_AdvisesMergingOnlyIfThereAreSmallFiles(t *testing.T) {
+	for size, advises := range map[float64]bool{0.4: true, 1: false, 3: false} {
+		r := newReplay(t, false)
+		r.commit(0)
+		r.ingest(0, 2, 2*size)
+		_, p := r.plan()
+		require.Equal(t, advises, strings.Contains(p.Reason, "--min-input-files 2"), p.Reason)
+	}
+}

@@ -45,7 +45,10 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case mostCandidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case o.RequireGain && (mostCandidates == 0 || mostCandidates >= minFiles):
-		reason = "the data files are large enough: merging them would not lower their scan cost by a tenth (compact --min-input-files 2 merges them anyway)"
+		reason = "the data files are large enough: merging them would not lower their scan cost by a tenth"
+		if r.hasTwoSmallFiles() {
+			reason += " (compact --min-input-files 2 merges them anyway)"
+		}
 	case mostCandidates == 0:
 		reason = fmt.Sprintf("all data files are between %s and %s (compact --min-file-size and --max-file-size)", textfmt.Bytes(o.MinFileSize), textfmt.Bytes(o.MaxFileSize))
 	case mostCandidates >= minFiles:
@@ -54,6 +57,17 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
 	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+}
+
+// hasTwoSmallFiles reports whether any partition has at least two small files.
+func (r *grouper) hasTwoSmallFiles() bool {
+	small := make(map[string]int)
+	for _, e := range r.plan.Snapshot.Data {
+		if small[e.Scope()] += boolToInt(r.plan.IsSmall(entrySize(e))); small[e.Scope()] == 2 {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *grouper) explainDeletes() string {
