@@ -3,6 +3,7 @@ package commit
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -32,38 +33,25 @@ func (c *Committer) checkPublished(tbl *table.Table) error {
 // rarely, and could never publish again.
 func unpublishedBranch(meta table.Metadata) string {
 	const advice = "if your jobs reuse the branch, set the table property compactor.branch=%[1]s to compact it instead"
-	usesWAP := property.Bool(meta.Properties(), "write.wap.enabled", false)
+	usesWAP := property.Bool(meta.Properties(), property.WAPEnabledKey, false)
 	for name, ref := range meta.Refs() {
 		if ref.SnapshotRefType != table.BranchRef || name == table.MainBranch {
 			continue
 		}
 
-		switch first, containsMain := firstWriteAfterMain(meta, ref.SnapshotID); {
+		ahead, containsMain := history.AheadOfMain(meta, meta.SnapshotByID(ref.SnapshotID))
+		writes := slices.DeleteFunc(ahead, func(s *table.Snapshot) bool { return history.StepOf(s) != "" })
+		switch {
 		case !containsMain:
-		case first == nil && usesWAP:
+		case len(writes) == 0 && usesWAP:
 			return fmt.Sprintf("write.wap.enabled is set, and branch %[1]q could no longer be published after a commit to main; "+
 				"waiting until it is dropped; "+advice, name)
-		case first != nil && time.Now().Before(publishDeadline(first)):
+		case len(writes) > 0 && time.Now().Before(publishDeadline(writes[0])):
 			return fmt.Sprintf("branch %[1]q is ahead of main, and could not be published after a commit; "+
-				"waiting until it is published or dropped, or until %[2]s; "+advice, name, publishDeadline(first).Format(time.RFC3339))
+				"waiting until it is published or dropped, or until %[2]s; "+advice, name, publishDeadline(writes[0]).Format(time.RFC3339))
 		}
 	}
 	return ""
-}
-
-// firstWriteAfterMain reports whether the head of main is an ancestor of a snapshot, or the snapshot itself. first is the
-// oldest snapshot since then that compactor did not commit, or nil.
-func firstWriteAfterMain(meta table.Metadata, id int64) (first *table.Snapshot, containsMain bool) {
-	head := meta.CurrentSnapshot().SnapshotID
-	for s := range history.Ancestry(meta, meta.SnapshotByID(id)) {
-		if s.SnapshotID == head {
-			return first, true
-		}
-		if history.StepOf(s) == "" {
-			first = s
-		}
-	}
-	return nil, false
 }
 
 // unpublishedSnapshot describes a snapshot that was staged with spark.wap.id, and that a compaction would keep from being

@@ -135,6 +135,26 @@ func TestLevelBranch_PostponesMainOnlyForWAP(t *testing.T) {
 	}
 }
 
+func TestMaintainedBranch_CanBePublishedAfterALongPause(t *testing.T) {
+	t.Parallel()
+	h := newBranchedTable(t)
+	h.Settings["defaults.expire.enabled"] = "true"
+	h.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.wap.enabled": "true", "compactor.branch": steptest.AuditBranch}))
+	h.RewriteAll()
+	h.RewriteAll()
+
+	h.wait(30 * 24 * time.Hour)
+	h.AppendToBranch(steptest.AuditBranch, 10)
+	h.run()
+	require.True(t, table.IsAncestorOf(*history.Head(h.LoadAudit()), *history.Head(h.Load()), h.Load().SnapshotByID))
+
+	h.PointRef(table.MainBranch, table.BranchRef, steptest.AuditBranch)
+	h.Settings["defaults.expire.older_than"] = "0"
+	_, err := h.Apply(maintenance.ExpireOptions{})
+	require.NoError(t, err)
+	require.Len(t, h.Load().Metadata().Snapshots(), 1)
+}
+
 func TestStagedSnapshot_PostponesMainWhileItNeedsTheHead(t *testing.T) {
 	t.Parallel()
 	type summary = map[string]any

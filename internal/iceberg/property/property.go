@@ -38,6 +38,9 @@ const (
 // writableCodecs are the Parquet codecs that compactor can write, in Iceberg Java's spelling.
 var writableCodecs = []string{"zstd", "snappy", "gzip", "brotli", "lz4_raw", "uncompressed"}
 
+// WAPEnabledKey is the table property that enables write-audit-publish in Spark.
+const WAPEnabledKey = "write.wap.enabled"
+
 // Bool reads a table property as Iceberg Java does: "true" in any letter case is true, and
 // every other value is false. It returns fallback if the property is unset.
 func Bool(props iceberg.Properties, key string, fallback bool) bool {

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -72,14 +73,15 @@ func planExpiration(meta table.Metadata, o Options, now time.Time) (plan expirat
 	return protectStreams(meta, plan, o, now)
 }
 
-// planByAge applies the "Snapshot Retention Policy" of the Iceberg specification, with one
-// addition, listed last. A snapshot is retained if
+// planByAge applies the "Snapshot Retention Policy" of the Iceberg specification, with two
+// additions, listed last. A snapshot is retained if
 //
 //   - a retained ref points at it. A ref other than main is removed once its snapshot is older
 //     than max-ref-age-ms;
 //   - it is an ancestor of a retained branch, and is among the newest min-snapshots-to-keep or no
 //     older than max-snapshot-age-ms. The branch's own settings take precedence over o;
-//   - no retained ref reaches it, and it is no older than o.OlderThan; or
+//   - no retained ref reaches it, and it is no older than o.OlderThan;
+//   - it is compactor's own commit, and a branch cannot be published without it; see addUnpublished; or
 //   - it was the head of a retained branch at some time during the retention period. Running
 //     queries, time travel and rollback need it, however long ago it was committed. If it is an
 //     ancestor of main, the snapshots in between are retained too; see pathFromMain.
@@ -114,6 +116,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		heads[head.SnapshotID] = true
 		if ref.SnapshotRefType == table.BranchRef {
 			r.addBranch(meta, ref, o, now)
+			r.addUnpublished(meta, head)
 		}
 	}
 
@@ -193,6 +196,21 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 
 		// The parent was the head until s was committed.
 		recentlyHead = afterCutoff(s.TimestampMs, maxAge, now)
+	}
+}
+
+// addUnpublished retains what compactor has committed to a write-audit-publish branch between a publish and the next
+// write. A fast-forward needs every snapshot since the head of main, however long the job pauses.
+func (r retention) addUnpublished(meta table.Metadata, head *table.Snapshot) {
+	if !property.Bool(meta.Properties(), property.WAPEnabledKey, false) {
+		return
+	}
+	ahead, _ := history.AheadOfMain(meta, head)
+	for _, s := range ahead {
+		if history.StepOf(s) == "" {
+			return
+		}
+		r.keep[s.SnapshotID] = true
 	}
 }
 
