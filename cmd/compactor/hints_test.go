@@ -37,6 +37,7 @@ var hintAudiences = map[string][]string{
 	"internal/engine":                            {"compact", "run", "work"},
 	"internal/engine/stats":                      {"statistics", "run"},
 	"internal/gc":                                {"orphans", "run"},
+	"internal/gc/cleanup_trash.go":               {"expire", "run"},
 	"internal/iceberg":                           {"compact", "run"},
 	"internal/inspect":                           {"inspect"},
 	"internal/report/metrics":                    {"run"},

@@ -71,6 +71,8 @@ func createMetadataOnlyTable(t *testing.T, cat *catalog.Catalog, ident table.Ide
 			}
 			if size < (128<<20)/4 {
 				sum.smallSizes[partition.Name] = append(sum.smallSizes[partition.Name], size)
+			} else if size < small {
+				sum.total.MediumFiles++
 			}
 			if size > (128<<20)*180/100 {
 				sum.total.LargeFiles++
