@@ -137,7 +137,8 @@ func TestStorageConfig_RemoteTableCannotAccessLocalFiles(t *testing.T) {
 
 func TestStorageConfig_ManifestCacheIsPerTable(t *testing.T) {
 	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true})
-	o := catalogtest.LakeOptions(lake, lake.CatalogURI)
+	proxy := testenv.NewProxy(t, lake.CatalogURI)
+	o := catalogtest.LakeOptions(lake, proxy.URL)
 	o.Storage = store.Options{ManifestCacheBytes: 1 << 20}
 	c := catalogtest.Open(t, o)
 	victim, other := catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "a")), catalogtest.Load(t, c, catalogtest.CreateTable(t, c, lake.Namespace, "b"))
@@ -146,8 +147,14 @@ func TestStorageConfig_ManifestCacheIsPerTable(t *testing.T) {
 	_, err := tableFileIO(t, victim).ReadFile(path)
 	require.NoError(t, err)
 
+	proxy.ResetRequests()
+	_, err = tableFileIO(t, victim).ReadFile(path)
+	require.NoError(t, err)
+	require.Zero(t, proxy.Count(isSignRequest))
+
 	_, err = tableFileIO(t, other).ReadFile(path)
-	require.ErrorIs(t, err, fs.ErrPermission)
+	require.NoError(t, err)
+	require.Equal(t, 1, proxy.Count(isSignRequest), "the catalog, not the cache, decides whether another table may read the file")
 }
 
 func TestStorageConfig_TablePropertyCanOnlyDisableDeletes(t *testing.T) {
