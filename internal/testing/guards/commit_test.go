@@ -19,8 +19,8 @@ var commitGuards = []guard{
 	{
 		name:        "a round releases the claim for a waiting writer",
 		file:        "internal/commit/round.go",
-		snippet:     "r.hold.yieldAfter(limit, r.backoffs)",
-		replacement: "_ = limit",
+		snippet:     "r.hold.yieldAfter(max(c.cfg.MaxHold, r.commitHold), r.backoffs)",
+		replacement: "_ = r.commitHold",
 		test:        "TestYield_OnlyToAWaitingWriter",
 	},
 	{
