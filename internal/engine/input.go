@@ -54,7 +54,7 @@ type inputReader struct {
 	copyOptions *splice.Options // output options; nil disables server-side copies
 	limits      groupMemory
 	rowGroups   rowGroupLimits
-	memory      *semaphore.Weighted
+	memory      *parallel.Semaphore
 	isTooCoarse func(splice.RowGroup) bool
 	deleted     map[string]*deletefile.Bitmap
 
@@ -69,8 +69,8 @@ type inputReader struct {
 	largestFooter int64          // estimated bytes after parsing; 0 until a file has been opened
 }
 
-func newInputReader(storage *tableio.Storage, files *datafile.Reader, limits groupMemory) *inputReader {
-	return &inputReader{storage: storage, files: files, ranges: storage.Ranges(), limits: limits, memory: semaphore.NewWeighted(limits.reader)}
+func newInputReader(storage *tableio.Storage, files *datafile.Reader, share *resourceShare) *inputReader {
+	return &inputReader{storage: storage, files: files, ranges: storage.Ranges(), limits: share.base, memory: share.inputs}
 }
 
 // fetchResult holds the row groups of a fetched file, or an error.
@@ -79,10 +79,24 @@ type fetchResult struct {
 	err       error
 }
 
+// close closes the file. A file without row groups is closed already.
+func (f fetchResult) close() error {
+	if len(f.rowGroups) == 0 {
+		return nil
+	}
+	return f.rowGroups[0].input.close()
+}
+
 // pendingFetch is a file that is being fetched.
 type pendingFetch struct {
 	result   chan fetchResult
 	consumed chan struct{} // closed once its row groups are consumed
+}
+
+// pendingLoad is a row group that is being loaded, or the end of a file.
+type pendingLoad struct {
+	loaded  chan inputRowGroup // closed without a value if loading fails
+	endFile func() error       // set instead of loaded
 }
 
 // run sends the row groups of files to out, in order. The receiver must release each row group's
@@ -94,22 +108,23 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 	queue := make(chan pendingFetch, prefetchFiles)
 	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(ctx, files) })
 	go r.fetchAll(ctx, files, queue)
+	loads := make(chan pendingLoad, 2*fetchConcurrency) // A file with one row group has two entries.
+	go r.loadAll(ctx, cancel, queue, loads)
 
-	var firstErr error
-	for next := range queue {
-		got := <-next.result
-		firstErr = cmp.Or(firstErr, got.err)
-		if firstErr == nil {
-			got.rowGroups, firstErr = r.send(ctx, got.rowGroups, out)
+	// Even after an error, every load is awaited and every file is closed.
+	for next := range loads {
+		if next.endFile != nil {
+			if err := next.endFile(); err != nil {
+				cancel(err)
+			}
+		} else if rg := <-next.loaded; ctx.Err() == nil {
+			select {
+			case out <- rg:
+			case <-ctx.Done():
+			}
 		}
-		if firstErr != nil {
-			cancel(firstErr)
-		}
-		closeAll(got)
-		close(next.consumed)
 	}
-
-	return cmp.Or(firstErr, context.Cause(ctx))
+	return context.Cause(ctx)
 }
 
 // fetchAll fetches several files at once and queues them in order.
@@ -120,7 +135,7 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 	var ahead []chan struct{} // of the files that may not be consumed yet
 	for _, f := range files {
 		for ; len(ahead) >= r.filesAhead(); ahead = ahead[1:] {
-			if !waitFor(ctx, ahead[0]) {
+			if parallel.Await(ctx, ahead[0]) != nil {
 				return
 			}
 		}
@@ -130,7 +145,7 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 		cost := r.fetchCost(f)
 		if cost > 0 && large != nil {
 			// A large file acquires memory per row group, so wait until it has finished.
-			if !waitFor(ctx, large) {
+			if parallel.Await(ctx, large) != nil {
 				return
 			}
 			large = nil
@@ -148,22 +163,12 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 		select {
 		case queue <- next:
 		case <-ctx.Done():
-			closeAll(<-next.result)
+			_ = (<-next.result).close() // Reading has failed already.
 			return
 		}
 		if ahead = append(ahead, next.consumed); cost == 0 {
 			large = next.consumed
 		}
-	}
-}
-
-// waitFor reports whether done was closed before ctx was canceled.
-func waitFor(ctx context.Context, done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -181,31 +186,43 @@ func (r *inputReader) recordFooter(file *splice.File) {
 	r.largestFooter = max(r.largestFooter, 1, int64(len(file.Footer.RowGroups))*rowGroupMetadataSize(file))
 }
 
-// send loads row groups and sends them to out. On error it returns the unsent row groups.
-func (r *inputReader) send(ctx context.Context, rowGroups []inputRowGroup, out chan<- inputRowGroup) ([]inputRowGroup, error) {
-	for len(rowGroups) > 0 {
-		rg := rowGroups[0]
-		if err := r.load(ctx, &rg); err != nil {
-			return rowGroups, parquet.InFile(rg.File.Path, err)
+// loadAll loads several row groups of the fetched files at once, and queues them in order. It passes errors to fail,
+// which must cancel ctx.
+func (r *inputReader) loadAll(ctx context.Context, fail func(error), files <-chan pendingFetch, loads chan<- pendingLoad) {
+	defer close(loads)
+	for file := range files {
+		got := <-file.result
+		if got.err != nil {
+			fail(got.err)
 		}
 
-		if len(rowGroups) == 1 {
-			if err := rg.input.close(); err != nil {
-				return rowGroups, err
+		for _, rg := range got.rowGroups {
+			if err := r.admit(ctx, &rg); err != nil {
+				fail(parquet.InFile(rg.File.Path, err))
+				break
 			}
+			loaded := make(chan inputRowGroup, 1)
+			loads <- pendingLoad{loaded: loaded}
+			go func() {
+				defer close(loaded)
+				if err := r.load(&rg); err != nil {
+					fail(parquet.InFile(rg.File.Path, err))
+					return
+				}
+				loaded <- rg
+			}()
 		}
-		select {
-		case out <- rg:
-			rowGroups = rowGroups[1:]
-		case <-ctx.Done():
-			return rowGroups, context.Cause(ctx)
-		}
+
+		loads <- pendingLoad{endFile: func() error {
+			defer close(file.consumed)
+			return got.close()
+		}}
 	}
-	return nil, nil
 }
 
-// load reads and checks a row group, unless it is copied server-side. The first determines the output schema.
-func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
+// admit decides whether a row group is copied server-side, and otherwise waits for the memory to load it. The first
+// determines the output schema.
+func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if r.columns == nil {
 		r.columns = rg.File.Schema
@@ -237,6 +254,15 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 			runtime.GC()
 		}
 	}
+	return nil
+}
+
+// load reads and checks a row group, unless it is copied server-side.
+func (r *inputReader) load(rg *inputRowGroup) (err error) {
+	defer parallel.Recover(&err)
+	if rg.IsCopy() {
+		return nil
+	}
 	if rg.RowGroup, err = rg.Load(); err != nil {
 		return err
 	}
@@ -251,12 +277,6 @@ func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 		}
 	}
 	return nil
-}
-
-func closeAll(f fetchResult) {
-	for _, rg := range f.rowGroups {
-		_ = rg.input.close() // reading has failed already
-	}
 }
 
 // fetchCost returns the size of a file that is fetched whole, or 0 if it is read by row group.

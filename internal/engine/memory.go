@@ -1,10 +1,8 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"runtime"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -20,8 +18,6 @@ const (
 	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
 	// prefetched input.
 	rowGroupsInMemory = 3
-	// memoryPerWorker is the part of a budget that justifies one column worker.
-	memoryPerWorker = 48 << 20
 	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
 	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
@@ -54,12 +50,7 @@ type groupMemory struct {
 	reader    int64 // all loaded inputs
 	sort      int64 // the sorter; 0 if the group is not sorted
 	total     int64
-	workers   int // columns that are processed concurrently
-}
-
-// groupShare returns the live memory that a group can use without delaying the others.
-func (r *Rewriter) groupShare() int64 {
-	return cmp.Or(r.opts.Memory/int64(r.opts.Parallel), defaultGroupMemory) * planner.LivePercent / 100
+	workers   int // see parallelism
 }
 
 // reserve waits for the given live memory, or for all of the Rewriter's if that is less, and returns how
@@ -104,15 +95,13 @@ func (r *Rewriter) reserveGroupMemory(
 		return m, nil, err
 	}
 
-	// Concurrent groups already occupy the CPUs, and each worker has its own buffers. Those may use the part of the
-	// share that the group did not reserve.
-	cpus := runtime.GOMAXPROCS(0)
-	if m.workers = min(cpus, max(2, min(2*cpus/r.opts.Parallel, int(min(2*live, max(live, share))/memoryPerWorker)))); isExclusive {
+	p := r.parallelismFor(live)
+	if m.workers = int(p.workers); isExclusive {
 		m.workers = 1
 	}
 	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.
 	m.total = live
-	m.page = max(live, share) / int64(pageCopies*m.workers)
+	m.page = p.workerBytes / int64(pageCopies*m.workers)
 
 	// A row group that needs more than its third is loaded alone, and written in parts. A file that is
 	// fetched whole must fit even if its split offsets are wrong.

@@ -43,6 +43,8 @@ type outputWriter struct {
 	suffix  string          // of file names
 	next    datafile.Output // describes the open or the next file
 
+	onAppend func(rowsDone int64) // called after each row group
+
 	file   iceio.FileWriter // nil if no file is open
 	writer *splice.Writer
 
@@ -61,7 +63,9 @@ func newOutputWriter(tbl *table.Table, g planner.Group, storage iceio.WriteFileI
 }
 
 // setPartition closes the open file unless it has the given values in its non-void partition fields.
-func (w *outputWriter) setPartition(ctx context.Context, values []any) error {
+// rowsEnd is as in sizer.
+func (w *outputWriter) setPartition(ctx context.Context, values []any, rowsEnd int64) error {
+	w.sizer.rowsEnd = rowsEnd
 	next := make(map[int]any)
 	for _, field := range w.next.Spec.Fields() {
 		if next[field.FieldID] = nil; !planner.IsVoid(field) {
@@ -89,19 +93,14 @@ func (w *outputWriter) size() int64 {
 	return w.writer.Size()
 }
 
-// isFull estimates whether the next rows belong in a new file, once the pending ones are written.
-func (w *outputWriter) isFull(pending, next int64) bool {
-	return (w.hasRows() || pending > 0) && w.sizer.isFull(w.size(), w.held.rows+pending, next)
+// position returns how far the writer has come.
+func (w *outputWriter) position() outputPosition {
+	return outputPosition{sizer: *w.sizer, size: w.size(), unwritten: w.held.rows}
 }
-
-func (w *outputWriter) rowsLeftInFile() int64 { return w.sizer.rowsLeftInFile(w.size()) - w.held.rows }
-
-// rowsLeft returns the number of rows that the writer has yet to receive.
-func (w *outputWriter) rowsLeft() int64 { return w.sizer.rowsTotal - w.sizer.rowsDone - w.held.rows }
 
 // closeIfFull closes the open file if it is large enough and the next rows belong in a new one.
 func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
-	if size := w.size(); size >= w.sizer.target.Min && w.isFull(0, max(next, rowsIn(size/10, w.sizer.bytesPerRow))) {
+	if w.size() >= w.sizer.target.Min && w.position().isNearlyFull(next) {
 		if err := w.writeHeld(ctx); err != nil || w.size() < w.sizer.target.Min { // The rows may start a new file.
 			return err
 		}
@@ -113,17 +112,27 @@ func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 // write writes rows as one row group if possible. isCutShort means that only memory or an estimate kept more rows
 // out of it, so that it may be merged with the next.
 func (w *outputWriter) write(ctx context.Context, r rows, isCutShort bool) error {
-	built, err := r.build(ctx, w.builder)
-	if errors.Is(err, column.ErrExpanded) {
+	return w.writeInTurn(ctx, w.builder, r, isCutShort, func() error { return nil })
+}
+
+// writeInTurn is like write, but builds the row group with b, and does not use w until awaitTurn has succeeded.
+func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r rows, isCutShort bool, awaitTurn func() error) error {
+	built, err := r.build(ctx, b)
+	isExpanded := errors.Is(err, column.ErrExpanded)
+	if err != nil && !isExpanded {
+		return err
+	}
+	if err := awaitTurn(); err != nil {
+		return err
+	}
+
+	if isExpanded {
 		for _, part := range r.split() {
 			if err := w.write(ctx, part, false); err != nil {
 				return err
 			}
 		}
 		return nil
-	}
-	if err != nil {
-		return err
 	}
 
 	isSmall := w.held.accepts(built)
@@ -207,7 +216,7 @@ func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) err
 	if err := w.writeHeld(ctx); err != nil {
 		return err
 	}
-	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || size >= w.sizer.target.Min && w.isFull(0, rg.Rows()) {
+	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || size >= w.sizer.target.Min && w.position().isFull(0, rg.Rows()) {
 		if err := w.close(ctx); err != nil {
 			return err
 		}
@@ -233,6 +242,7 @@ func (w *outputWriter) append(rows, size int64, write func() error) (err error) 
 		return fmt.Errorf("output %s: %w", w.next.Path, err)
 	}
 	w.sizer.add(rows, size)
+	w.onAppend(w.sizer.rowsDone)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -64,6 +65,7 @@ type Rewriter struct {
 	// The groups of one call share these. They are set only in the copy of the Rewriter that the call makes.
 	settings     *tableSettings
 	permutations *permutationFile
+	unfinished   *atomic.Int64 // groups that still need a CPU, including those of concurrent calls
 }
 
 // New returns a Rewriter.
@@ -110,6 +112,8 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tab
 	worker := *r
 	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
 	worker.settings = &tableSettings{}
+	worker.unfinished = &atomic.Int64{}
+	worker.unfinished.Store(int64(total))
 
 	results := worker.rewriteGroups(ctx, tbl, files, groups)
 	if ctx.Err() == nil {
@@ -149,11 +153,15 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 
 	results := make([]Result, len(groups))
 	workers := make(chan struct{}, r.opts.Parallel)
+	releaseWorker := func() {
+		r.unfinished.Add(-1)
+		<-workers
+	}
 	var running sync.WaitGroup
 	for i, g := range groups {
 		workers <- struct{}{}
 		running.Go(func() {
-			res := r.rewriteGroup(ctx, tbl, files.Part(budget).InBackground(ctx), g, func() { <-workers })
+			res := r.rewriteGroup(ctx, tbl, files.Part(budget).InBackground(ctx), g, releaseWorker)
 			if res.Err != nil || !r.rereads(g) { // Check will not read the data files.
 				cache.Release(dataFiles(g)...)
 			}

@@ -31,6 +31,7 @@ type run struct {
 	tbl      *table.Table
 	group    planner.Group
 	memory   groupMemory
+	share    *resourceShare
 	order    rowsort.Order // empty for bin-packing
 
 	stored *iceberg.Schema // the fields of the outputs
@@ -38,6 +39,7 @@ type run struct {
 	limits rowGroupLimits
 	reader *inputReader
 	output *outputWriter
+	queue  *outputQueue // leads to output while rows are written
 
 	pending     pendingInputs
 	permutation *permutation
@@ -118,7 +120,8 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	}
 	defer release()
 
-	s := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory}
+	s := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
+	defer s.share.release()
 	if s.order, err = withClusterRanks(ctx, src, s.group, order, memory); err != nil {
 		return err
 	}
@@ -141,7 +144,9 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 func (s *run) isSorted() bool { return len(s.order.Keys) > 0 }
 
 // preferredRows returns the length that the next row group should not exceed.
-func (s *run) preferredRows() int64 { return s.limits.preferredRows(s.output.sizer.bytesPerRow) }
+func (s *run) preferredRows() int64 {
+	return s.limits.preferredRows(s.queue.forecast.sizer.bytesPerRow)
+}
 
 // prepare sets up the reader and the writer. If deleted is nil, it reads the deleted rows.
 func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
@@ -154,7 +159,7 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	// Complete the table's writer options.
 	opts.Column.Buffers = &column.Buffers{}
 	opts.Column.MaxInputPageBytes = s.memory.page
-	opts.Workers = s.memory.workers
+	opts.Workers = s.share.workers
 	opts.CopyMode = cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto)
 	opts.BeforeChunk = s.rewriter.faults.BeforeChunk
 	switch {
@@ -177,8 +182,9 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 
 	s.limits = newRowGroupLimits(s.tbl, s.group, s.memory.output)
 	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
+	s.output.onAppend = s.reportWritten
 	s.output.held = heldFragments{limits: s.limits, maxBytes: s.memory.fragments}
-	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.memory)
+	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.share)
 	s.reader.deleted = deleted
 	s.reader.rowGroups = s.limits
 	s.reader.isTooCoarse = s.isTooCoarse
@@ -262,13 +268,18 @@ func (s *run) write(ctx context.Context) error {
 		opts := s.opts // The reader is using the original.
 		opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
 		opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
-		s.output.builder = splice.NewBuilder(s.reader.columns, opts)
+		newBuilder := func() *splice.Builder { return splice.NewBuilder(s.reader.columns, opts) }
+		s.output.builder = newBuilder()
+		s.queue = &outputQueue{
+			output: s.output, share: s.share, work: work, newBuilder: newBuilder, measuresFirst: s.needsMeasurement(), forecast: s.output.position(),
+		}
 
 		all := func(yield func(inputRowGroup) bool) {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
 				rg = inputRowGroup{} // Its bytes must be collectable while the reader loads the next row group.
-				if s.output.growth.inputUncompressed += next.UncompressedBytes(); !yield(next) {
+				s.output.growth.inputUncompressed.Add(next.UncompressedBytes())
+				if !yield(next) {
 					return
 				}
 			}
@@ -281,26 +292,34 @@ func (s *run) write(ctx context.Context) error {
 		if err := arrange(ctx, all); err != nil {
 			return err
 		}
-		return s.output.finish(ctx)
+		return s.queue.drain(ctx, func() error { return s.output.finish(ctx) })
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }
 
-// consumePending passes the pending row groups to use and then releases their memory.
-func (s *run) consumePending(use func([]splice.RowGroup) error) error {
-	rowGroups := s.pending.rowGroups
-	if hook := s.rewriter.faults.BeforeRowGroup; hook != nil && len(rowGroups) > 0 {
-		rowGroups = hook(rowGroups)
-	}
-	if len(rowGroups) > 0 {
-		if err := use(rowGroups); err != nil {
-			return err
-		}
-	}
+// needsMeasurement reports whether the size of the inputs is a poor basis for several row groups. The table's settings may
+// make them far larger, or a file may have too few of them to make up for an error.
+func (s *run) needsMeasurement() bool {
+	mayExpand := s.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(s.tbl.Properties())
+	return mayExpand || s.group.Outputs > 1 && s.limits.bytes > s.group.Target().Size/4
+}
 
-	s.reader.memory.Release(s.pending.cost)
+// takePending removes and returns the pending row groups. The caller must release their cost from s.share.inputs.
+func (s *run) takePending() pendingInputs {
+	pending := s.pending
 	s.pending = pendingInputs{}
-	return nil
+	if hook := s.rewriter.faults.BeforeRowGroup; hook != nil && len(pending.rowGroups) > 0 {
+		pending.rowGroups = hook(pending.rowGroups)
+	}
+	return pending
+}
+
+// reportWritten reports the progress after the given number of rows. Reading them was half of a sort.
+func (s *run) reportWritten(rows int64) {
+	if s.isSorted() {
+		rows = (s.output.sizer.rowsTotal + rows) / 2
+	}
+	s.reportProgress(rows)
 }
 
 func (s *run) reportProgress(done int64) {

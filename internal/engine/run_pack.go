@@ -27,8 +27,7 @@ func (s *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 		}
 	}
 	if rg.IsCopy() {
-		defer func() { s.reportProgress(s.output.sizer.rowsDone) }()
-		return s.output.copyRowGroup(ctx, rg.RowGroup)
+		return s.queue.drain(ctx, func() error { return s.output.copyRowGroup(ctx, rg.RowGroup) })
 	}
 
 	// Divide a row group that exceeds the table's limits or is too coarse for the target file size.
@@ -58,12 +57,12 @@ func (s *run) isTooCoarse(rg splice.RowGroup) bool {
 func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &s.pending
 	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes || pending.metadata > s.memory.output
-	endsFile := s.output.isFull(pending.rows, rg.Rows())
+	endsFile := s.queue.forecast.isFull(pending.rows, rg.Rows())
 	if exceedsLimit || endsFile || s.limits.isAuto && s.hasPreferredSize(rg.Rows()) {
 		if err := s.flush(ctx, !endsFile); err != nil {
 			return err
 		}
-		if err := s.output.closeIfFull(ctx, rg.Rows()); err != nil {
+		if err := s.queue.closeIfFull(ctx, rg.Rows()); err != nil {
 			return err
 		}
 	}
@@ -77,17 +76,23 @@ func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 func (s *run) hasPreferredSize(next int64) bool {
 	limit := s.preferredRows()
 	rows := s.pending.rows
-	left := min(s.output.rowsLeft(), s.output.rowsLeftInFile())
+	left := min(s.queue.forecast.rowsLeft(), s.queue.forecast.rowsLeftInFile())
 	return min(rows, left-rows) > limit/2 && rows+next > evenPart(left, limit)
 }
 
 // flush writes the pending row groups as one, if their dictionaries and the file's size allow it.
 // isCutShort is as for outputWriter.write.
 func (s *run) flush(ctx context.Context, isCutShort bool) error {
-	return s.consumePending(func(rowGroups []splice.RowGroup) error {
-		defer func() { s.reportProgress(s.output.sizer.rowsDone) }()
-		return s.output.write(ctx, concatenation(rowGroups), isCutShort)
-	})
+	p := s.takePending()
+	cost := p.cost
+	release := func() { s.share.inputs.Release(cost) }
+	if len(p.rowGroups) == 0 {
+		release()
+		return nil
+	}
+
+	bytes := max(p.bytes, p.metadata, int64(float64(p.rows)*s.queue.forecast.sizer.bytesPerRow))
+	return s.queue.write(ctx, queuedRows{rows: concatenation(p.rowGroups), count: p.rows, bytes: bytes, isCutShort: isCutShort, release: release})
 }
 
 // concatenation is the rows of loaded row groups.

@@ -35,7 +35,7 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 
 	batchRows := func(ready int64) int64 {
 		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
-			s.output.sizer.limitRowsLeft(s.output.held.rows + ready)
+			s.queue.forecast.sizer.rowsEnd = s.queue.forecast.rows() + ready
 		}
 		return s.sortedRowGroupRows(ready)
 	}
@@ -55,13 +55,17 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 
 // fillSorter adds all row groups to the sorter, releasing their memory as it goes.
 func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
-	add := func(rowGroups []splice.RowGroup) error { return sorter.Add(ctx, rowGroups) }
+	addPending := func() error {
+		p := s.takePending()
+		defer s.share.inputs.Release(p.cost)
+		return sorter.Add(ctx, p.rowGroups)
+	}
 	for rg := range rowGroups {
 		s.pending.add(rg.RowGroup)
 		if s.pending.cost += rg.cost; s.pending.rows < sortInputRows && s.pending.cost < sortInputBytes {
 			continue
 		}
-		if err := s.consumePending(add); err != nil {
+		if err := addPending(); err != nil {
 			return err
 		}
 		s.reportProgress(sorter.Rows() / 2)
@@ -70,7 +74,7 @@ func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 	if err := context.Cause(ctx); err != nil {
 		return err // The reader failed, or the caller canceled.
 	}
-	return s.consumePending(add)
+	return addPending()
 }
 
 // closeSorter logs how much a sorter spilled and deletes its temporary files.
@@ -88,14 +92,15 @@ func (s *run) closeSorter(sorter *splice.Sorter) {
 // are ready. It divides the rest of the open file evenly.
 func (s *run) sortedRowGroupRows(ready int64) int64 {
 	limit := s.preferredRows()
-	rows := min(ready, max(s.output.rowsLeftInFile(), limit/8, 1))
+	rows := min(ready, max(s.queue.forecast.rowsLeftInFile(), limit/8, 1))
 	return evenPart(rows, limit)
 }
 
 // writeSorted writes a batch as one row group, and closes the file if that fills it.
 func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if len(batch.Partition) > 0 {
-		if err := s.output.setPartition(ctx, batch.Partition); err != nil {
+		values, rowsEnd := batch.Partition, s.queue.forecast.sizer.rowsEnd
+		if err := s.queue.then(ctx, func() error { return s.output.setPartition(ctx, values, rowsEnd) }); err != nil {
 			return err
 		}
 	}
@@ -103,12 +108,11 @@ func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
-	if err := s.output.write(ctx, sortedRows{batch}, batch.IsCutShort); err != nil {
+	err := s.queue.drain(ctx, func() error { return s.output.write(ctx, sortedRows{batch}, batch.IsCutShort) })
+	if err != nil {
 		return err
 	}
-
-	s.reportProgress((s.output.sizer.rowsTotal + s.output.sizer.rowsDone) / 2)
-	return s.output.closeIfFull(ctx, s.preferredRows()/4)
+	return s.queue.closeIfFull(ctx, s.preferredRows()/4)
 }
 
 // sortedRows is the rows of a sorter's batch.

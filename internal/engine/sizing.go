@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -49,9 +50,6 @@ func (s *sizer) add(rows, bytes int64) {
 	s.bytesPerRow = float64(s.bytesDone) / float64(s.rowsDone)
 }
 
-// limitRowsLeft declares that the open output can receive at most the given number of further rows.
-func (s *sizer) limitRowsLeft(rows int64) { s.rowsEnd = s.rowsDone + rows }
-
 // rowsLeftInFile estimates how many more rows belong in an output that has the given size. The last
 // output takes any number.
 func (s *sizer) rowsLeftInFile(size int64) int64 {
@@ -63,9 +61,30 @@ func (s *sizer) rowsLeftInFile(size int64) int64 {
 	return int64(float64(max(total/outputs, s.target.Min)-size) / s.bytesPerRow)
 }
 
-// isFull reports whether most of the next rows belong in a new output, after the pending ones.
-func (s *sizer) isFull(size, pending, next int64) bool {
-	return pending+next/2 >= s.rowsLeftInFile(size)
+// outputPosition is the progress of an outputWriter, or a forecast of it.
+type outputPosition struct {
+	sizer     sizer
+	size      int64 // of the open file; 0 if there is none
+	unwritten int64 // rows that follow those in the files
+}
+
+// rows returns the number of rows that the writer has received.
+func (p outputPosition) rows() int64 { return p.sizer.rowsDone + p.unwritten }
+
+// rowsLeft returns the number of rows that the writer has yet to receive.
+func (p outputPosition) rowsLeft() int64 { return p.sizer.rowsTotal - p.rows() }
+
+func (p outputPosition) rowsLeftInFile() int64 { return p.sizer.rowsLeftInFile(p.size) - p.unwritten }
+
+// isFull estimates whether most of the next rows belong in a new file, once the pending ones are written.
+func (p outputPosition) isFull(pending, next int64) bool {
+	hasRows := p.size > 0 || p.unwritten+pending > 0
+	return hasRows && pending+next/2 >= p.rowsLeftInFile()
+}
+
+// isNearlyFull is like isFull, but does not keep a file open for the last twentieth of its rows.
+func (p outputPosition) isNearlyFull(next int64) bool {
+	return p.isFull(0, max(next, (rowsIn(p.size, p.sizer.bytesPerRow)+p.unwritten)/10))
 }
 
 // rowsIn estimates how many rows fit in the given compressed size. The result is at least 1.
@@ -84,9 +103,10 @@ const (
 // growthLimit keeps a rewrite from making a table much larger. Both the compressed and the uncompressed
 // size must exceed it, because the table's codec explains the growth of only one.
 type growthLimit struct {
-	factor                   int64 // 0 if the table's settings explain any growth
-	input, inputUncompressed int64 // the latter of the row groups that have been read
-	output, uncompressed     int64
+	factor               int64 // 0 if the table's settings explain any growth
+	input                int64
+	inputUncompressed    atomic.Int64 // of the row groups that have been read
+	output, uncompressed int64
 }
 
 func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
@@ -114,7 +134,7 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 func (l *growthLimit) add(built *splice.Built) error {
 	l.output += built.PageBytes
 	l.uncompressed += built.UncompressedBytes
-	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed {
+	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed.Load() {
 		return nil
 	}
 	return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf(

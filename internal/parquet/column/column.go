@@ -96,6 +96,7 @@ type Output struct {
 	Statistics     *parquet.Statistics
 	Locations      []parquet.PageLocation // the offset index
 	Index          *parquet.ColumnIndex   // nil if any page's bounds are unknown, or there are NaNs
+	BloomFilter    []byte                 // may be set by the caller
 	Box            Box                    // of a planar column
 	// NaNs counts the NaN values, unless NaNsUnknown is set because the chunk was copied server-side.
 	NaNs        int64

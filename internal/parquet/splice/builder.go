@@ -7,6 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
@@ -15,8 +16,8 @@ import (
 // Options configures how outputs are built and written.
 type Options struct {
 	Column column.Options
-	// Workers is the number of columns built concurrently. Values below 1 mean 1.
-	Workers int
+	// Workers limits the column chunks that are processed concurrently, by all users of these options together. Nil means 1.
+	Workers *parallel.Semaphore
 	// CreatedBy is the footer's created_by string.
 	CreatedBy string
 	// Fields holds the settings of individual columns, by field ID.
@@ -41,6 +42,25 @@ type FieldOptions struct {
 	Bloom *column.BloomOptions
 }
 
+// workers returns the current limit of Workers.
+func (o *Options) workers() int {
+	if o.Workers == nil {
+		return 1
+	}
+	return int(o.Workers.Size())
+}
+
+// withWorker waits for one of Workers, and calls task. Calls must not be nested.
+func (o *Options) withWorker(ctx context.Context, task func() error) error {
+	if o.Workers != nil {
+		if err := o.Workers.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer o.Workers.Release(1)
+	}
+	return task()
+}
+
 func (o *Options) columnOptions(c schema.Column) column.Options {
 	out := o.Column
 	if field, found := o.Fields[c.ID]; field.NoDictionary || !found && o.NoDictionary {
@@ -61,7 +81,8 @@ func (o *Options) bloomBytes(c schema.Column, chunk *column.Output) int64 {
 	return 0
 }
 
-// Builder builds the row groups of outputs with one schema. It is not safe for concurrent use.
+// Builder builds the row groups of outputs with one schema. It is not safe for concurrent use, but a Writer accepts
+// the row groups of any Builder with the same schema and options.
 type Builder struct {
 	schema    *schema.Schema
 	columns   []schema.Column
@@ -75,7 +96,7 @@ type Builder struct {
 // NewBuilder returns a Builder for outputs with the schema s.
 func NewBuilder(s *schema.Schema, o Options) *Builder {
 	columns := s.Columns()
-	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers, fineRanges)}
+	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, &o, fineRanges)}
 	footer := b.emptyFooter()
 	b.emptySize = int64(len(footer.Append(nil)) + tailBytes)
 	return b
@@ -155,8 +176,17 @@ func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column 
 
 	built := &Built{Rows: rows, chunks: make([]*column.Output, len(b.columns))}
 	if err := b.scheduler.run(ctx, func(i int) (err error) {
-		if built.chunks[i], err = buildChunk(i); err == nil && built.chunks[i].Rows != rows {
-			err = fmt.Errorf("%w: output has %d rows, expected %d", parquet.ErrCorrupt, built.chunks[i].Rows, rows)
+		if built.chunks[i], err = buildChunk(i); err != nil {
+			return err
+		}
+		chunk := built.chunks[i]
+		if chunk.Rows != rows {
+			return fmt.Errorf("%w: output has %d rows, expected %d", parquet.ErrCorrupt, chunk.Rows, rows)
+		}
+
+		// The Writer handles one row group at a time, so it computes only the filters that are too large to hold.
+		if size := b.opts.bloomBytes(b.columns[i], chunk); size > 0 && size <= chunk.Size {
+			chunk.BloomFilter, err = column.BloomFilter(b.columns[i].Descriptor, chunk, size, b.opts.Column)
 		}
 		return err
 	}); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/testing/rewritetest"
@@ -24,7 +25,7 @@ func randomOptions(r *rand.Rand) Options {
 	o.Recompress = pick(r, column.RecompressOtherCodecs, column.RecompressAll)
 	o.SmallPageBytes, o.DictionaryBytes = pick(r, 0, 300, 1<<20), pick(r, 0, 400, 1<<20, 1<<20)
 	o.PageBytes, o.PageRows = pick(r, 500, 1<<20), pick(r, 33, 200, 20_000)
-	return Options{Column: o, Workers: 1 + r.IntN(3), CreatedBy: "compactor version 2.1.0"}
+	return Options{Column: o, Workers: parallel.NewSemaphore(1 + r.Int64N(8)), CreatedBy: "compactor version 2.1.0"}
 }
 
 // randomDeletes deletes nothing, or some or all rows of a range. At least one row remains.

@@ -102,7 +102,7 @@ func (rg RowGroup) decodedBytes() (n int64) {
 func (rg RowGroup) decodingBytes(ctx context.Context, o *Options) (n int64, err error) {
 	leaves := rg.File.Schema.Sources()
 	sizes := make([]int64, len(leaves))
-	err = parallel.ForEach(ctx, o.Workers, leaves, func(_ context.Context, i, leaf int) error {
+	err = parallel.ForEach(ctx, o.workers(), leaves, func(_ context.Context, i, leaf int) error {
 		if source, err := rg.source(leaf, o.Column); err == nil { // Decoding reports the error, with its column.
 			dictionary, data := source.PageBytes()
 			sizes[i] = dictionary + data
@@ -111,7 +111,7 @@ func (rg RowGroup) decodingBytes(ctx context.Context, o *Options) (n int64, err 
 	})
 
 	slices.Sort(sizes)
-	for _, size := range sizes[max(0, len(sizes)-max(1, o.Workers)):] {
+	for _, size := range sizes[max(0, len(sizes)-o.workers()):] {
 		n += size
 	}
 	return n, err

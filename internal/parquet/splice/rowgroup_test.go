@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/testing/rewritetest"
@@ -105,7 +106,7 @@ func TestRowGroup_CorruptionNamesFileAndColumn(t *testing.T) {
 		"value length": func(chunk []byte, _ *parquet.ColumnMetaData) { chunk[len(chunk)-len("abc")-1] = 0x7f },
 	} {
 		t.Run(name, func(t *testing.T) {
-			sc, o := keySchema(), Options{Column: columnOptions(), Workers: 2}
+			sc, o := keySchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(2)}
 			raw := jsonFile(t, sc, rewritetest.Cell{Version: "v1", Encoding: "plain", Codec: "none"}, 10, func(int) string { return `{"s":"abc"}` })
 			good, bad := loadRowGroup(t, sc, bytes.Clone(raw)), loadRowGroup(t, sc, raw)
 			good.File.Path, bad.File.Path = "good.parquet", "bad.parquet"

@@ -25,7 +25,7 @@ const (
 // worker is left with a large one at the end.
 type columnScheduler struct {
 	columns []schema.Column
-	workers int
+	opts    *Options
 	ranges  []columnRange // in the order of execution
 }
 
@@ -36,9 +36,9 @@ type columnRange struct {
 	elapsed  time.Duration
 }
 
-func newColumnScheduler(columns []schema.Column, workers, rangesPerWorker int) *columnScheduler {
-	s := &columnScheduler{columns: columns, workers: max(1, workers)}
-	n := min(len(columns), rangesPerWorker*s.workers)
+func newColumnScheduler(columns []schema.Column, o *Options, rangesPerWorker int) *columnScheduler {
+	s := &columnScheduler{columns: columns, opts: o}
+	n := min(len(columns), rangesPerWorker*o.workers())
 	for i := range n {
 		s.ranges = append(s.ranges, columnRange{number: i, from: i * len(columns) / n, to: (i + 1) * len(columns) / n})
 	}
@@ -61,11 +61,13 @@ func (s *columnScheduler) run(ctx context.Context, task func(column int) error) 
 func (s *columnScheduler) runRanges(ctx context.Context, task func(columnRange) error) error {
 	slices.SortStableFunc(s.ranges, func(a, b columnRange) int { return cmp.Compare(b.elapsed, a.elapsed) })
 
-	return parallel.ForEach(ctx, s.workers, s.ranges, func(_ context.Context, i int, r columnRange) error {
-		start := time.Now()
-		err := task(r)
-		s.ranges[i].elapsed = time.Since(start)
-		return err
+	return parallel.ForEach(ctx, s.opts.workers(), s.ranges, func(ctx context.Context, i int, r columnRange) error {
+		return s.opts.withWorker(ctx, func() error {
+			start := time.Now()
+			err := task(r)
+			s.ranges[i].elapsed = time.Since(start)
+			return err
+		})
 	})
 }
 

@@ -46,12 +46,12 @@ type sortBuffer struct {
 }
 
 func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sortBuffer, error) {
-	workers := max(1, opts.Workers)
+	workers := opts.workers()
 	b := &sortBuffer{
 		opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
 		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
 		maxRowBytes: o.Memory / 100 * outputPercent,
-		decoding:    newColumnScheduler(columns, workers, fineRanges), taking: newColumnScheduler(columns, workers, fineRanges),
+		decoding:    newColumnScheduler(columns, opts, fineRanges), taking: newColumnScheduler(columns, opts, fineRanges),
 		newKeys: make([]rowsort.Keys, workers),
 	}
 	for _, id := range o.Order.FieldIDs() {

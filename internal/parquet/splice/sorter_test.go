@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
@@ -112,7 +113,7 @@ func TestSorter_IsStableAtAnyBudget(t *testing.T) {
 			rg, want := loadRowGroup(t, payloadSchema(), raw), sortedByKey(readLeafRows(t, raw))
 
 			for _, budget := range []int64{tinyMemory, 1 << 30} {
-				s := newTestSorter(t, payloadSchema(), Options{Column: columnOptions(), Workers: 2}, budget, rg)
+				s := newTestSorter(t, payloadSchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(2)}, budget, rg)
 				require.NoError(t, s.Add(t.Context(), []RowGroup{rg}))
 				out, _ := writeSorted(t, s, 5000)
 				requireRows(t, want, out)
@@ -219,6 +220,6 @@ func TestSorter_RejectsRowAboveBudget(t *testing.T) {
 func TestSorter_LongKeyWithManyWorkers(t *testing.T) {
 	raw := jsonFile(t, keySchema(), zstdCell("plain"), 1, func(int) string { return fmt.Sprintf(`{"s":%q}`, strings.Repeat("x", tinyMemory/16)) })
 	rg := loadRowGroup(t, keySchema(), raw)
-	s := newTestSorter(t, keySchema(), Options{Column: columnOptions(), Workers: 32}, tinyMemory, rg)
+	s := newTestSorter(t, keySchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(32)}, tinyMemory, rg)
 	require.NoError(t, s.Add(t.Context(), []RowGroup{rg}))
 }

@@ -53,7 +53,7 @@ type block struct {
 func newSpillFile(file rowsort.File, columns []schema.Column, o Options) *spillFile {
 	opts := o.Column
 	opts.Codecs = parquet.NewCodecPool(parquet.Zstd, 1)
-	return &spillFile{file: file, opts: opts, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, o.Workers, coarseRanges)}
+	return &spillFile{file: file, opts: opts, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, &o, coarseRanges)}
 }
 
 // write appends a block. keyBytes is the total size of its sort keys.

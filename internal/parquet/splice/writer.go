@@ -92,11 +92,16 @@ func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
 		}
 	}
 
-	for batch := range slices.Chunk(filtered, max(1, opts.Workers)) {
+	for batch := range slices.Chunk(filtered, opts.workers()) {
 		filters := make([][]byte, len(batch))
-		err := parallel.ForEach(ctx, len(batch), batch, func(_ context.Context, n, i int) (err error) {
-			filters[n], err = column.BloomFilter(w.columns[i].Descriptor, chunks[i], opts.bloomBytes(w.columns[i], chunks[i]), opts.Column)
-			return err
+		err := parallel.ForEach(ctx, len(batch), batch, func(ctx context.Context, n, i int) error {
+			if filters[n] = chunks[i].BloomFilter; filters[n] != nil {
+				return nil
+			}
+			return opts.withWorker(ctx, func() (err error) {
+				filters[n], err = column.BloomFilter(w.columns[i].Descriptor, chunks[i], opts.bloomBytes(w.columns[i], chunks[i]), opts.Column)
+				return err
+			})
 		})
 		for n := 0; err == nil && n < len(batch); n++ {
 			m := w.meta.RowGroups[rowGroup].Columns[batch[n]].Meta

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
@@ -35,7 +36,7 @@ func TestWriter_CorpusRoundTrip(t *testing.T) {
 				}
 				o := columnOptions()
 				o.SmallPageBytes = small
-				out, w, err := spliceFiles(sc, Options{Column: o, Workers: 2, NoDictionary: cell.Encoding == "plain" && small == 0}, files...)
+				out, w, err := spliceFiles(sc, Options{Column: o, Workers: parallel.NewSemaphore(2), NoDictionary: cell.Encoding == "plain" && small == 0}, files...)
 				require.NoError(t, err)
 				assertSameValues(t, out, files...)
 				c := w.metrics.Pages
@@ -77,7 +78,7 @@ func TestWriter_MixedEncodings(t *testing.T) {
 			for _, v2 := range []bool{false, true} {
 				o := columnOptions()
 				o.SmallPageBytes, o.DictionaryBytes, o.V2 = small, limit, v2
-				out, _, err := spliceFiles(fuzzSchema(), Options{Column: o, Workers: 3}, files...)
+				out, _, err := spliceFiles(fuzzSchema(), Options{Column: o, Workers: parallel.NewSemaphore(3)}, files...)
 				require.NoError(t, err)
 				assertSameValues(t, out, files...)
 			}
@@ -111,7 +112,7 @@ func TestWriter_MergesPlainAndDictionaryInputs(t *testing.T) {
 	for _, page := range []int{1 << 20, 20_000} {
 		o := columnOptions()
 		o.SmallPageBytes, o.DictionaryBytes, o.PageBytes = 1<<20, 0, page
-		out, w, err := spliceFiles(rewritetest.EventSchema(), Options{Column: o, Workers: 2}, files...)
+		out, w, err := spliceFiles(rewritetest.EventSchema(), Options{Column: o, Workers: parallel.NewSemaphore(2)}, files...)
 		require.NoError(t, err)
 		assertSameValues(t, out, files...)
 		checkIndexes(t, out)
