@@ -18,6 +18,8 @@ const (
 	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
 	// prefetched input.
 	rowGroupsInMemory = 3
+	// sortWorkerBytes is what a sort, which fills its share, leaves for the buffers of each worker beyond the second.
+	sortWorkerBytes = 8 << 20
 	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
 	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
@@ -112,8 +114,10 @@ func (r *Rewriter) reserveGroupMemory(
 	rest := free + fetchReserveBytes - m.input
 	m.ahead = max(min(rest/aheadDivisor, fetchReserveBytes), sortInputBytes)
 	if isSorted {
+		moreWorkers := max(0, min(int64(m.workers), rest/memoryPerWorker)-2)
+		m.ahead += moreWorkers * sortInputBytes
 		m.reader = m.input + m.ahead
-		m.sort = rest - m.ahead
+		m.sort = rest - m.ahead - moreWorkers*sortWorkerBytes
 		m.output = m.sort + m.reader // The inputs are gone by then.
 		return m, release, nil
 	}

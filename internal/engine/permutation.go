@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -68,8 +69,12 @@ func (p *permutation) record(numbers []int64) {
 	if p.overflows() {
 		return // The next section belongs to another group.
 	}
-	for _, n := range numbers {
-		_, _ = p.buffer.Write(binary.LittleEndian.AppendUint32(p.buffer.AvailableBuffer(), uint32(n))) // finish detects errors.
+	var encoded [1 << 10]byte
+	for chunk := range slices.Chunk(numbers, len(encoded)/rowNumberBytes) {
+		for i, n := range chunk {
+			binary.LittleEndian.PutUint32(encoded[i*rowNumberBytes:], uint32(n))
+		}
+		_, _ = p.buffer.Write(encoded[:len(chunk)*rowNumberBytes]) // finish detects errors.
 	}
 }
 

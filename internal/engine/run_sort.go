@@ -13,7 +13,7 @@ import (
 )
 
 // The sorter receives small row groups in batches, so that its workers have enough to do. A batch
-// ends at either limit.
+// ends at either limit, which apply to each pair of workers.
 const (
 	sortInputRows  = 64 << 10
 	sortInputBytes = 4 << 20
@@ -26,7 +26,8 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 	tempDir := s.rewriter.opts.TempDir
 	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
 		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal,
-		Memory: s.memory.sort, InputMemory: s.memory.reader, CreateSpillFile: s.rewriter.opts.TempSpace.TempFiles(tempDir),
+		Memory: s.memory.sort, InputMemory: s.memory.reader, ExtraMemory: s.share.extraOutputBytes,
+		CreateSpillFile: s.rewriter.opts.TempSpace.TempFiles(tempDir),
 	})
 	if err != nil {
 		return err
@@ -56,13 +57,14 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 // fillSorter adds all row groups to the sorter, releasing their memory as it goes.
 func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
 	addPending := func() error {
+		s.share.grow()
 		p := s.takePending()
 		defer s.share.inputs.Release(p.cost)
 		return sorter.Add(ctx, p.rowGroups)
 	}
 	for rg := range rowGroups {
 		s.pending.add(rg.RowGroup)
-		if s.pending.cost += rg.cost; s.pending.rows < sortInputRows && s.pending.cost < sortInputBytes {
+		if s.pending.cost += rg.cost; !s.hasSortInput() {
 			continue
 		}
 		if err := addPending(); err != nil {
@@ -75,6 +77,13 @@ func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 		return err // The reader failed, or the caller canceled.
 	}
 	return addPending()
+}
+
+// hasSortInput reports whether the pending row groups form a batch. It leaves the reader room to load the next batch.
+func (s *run) hasSortInput() bool {
+	pairs := max(1, s.share.workers.Size()/2)
+	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (s.share.inputs.Size()-s.memory.input)/2))
+	return s.pending.rows >= pairs*sortInputRows || s.pending.cost >= maxBytes
 }
 
 // closeSorter logs how much a sorter spilled and deletes its temporary files.
@@ -105,10 +114,11 @@ func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 		}
 	}
 	s.permutation.record(batch.InputRows)
+	release := batch.Retain()
 	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
-	err := s.queue.drain(ctx, func() error { return s.output.write(ctx, sortedRows{batch}, batch.IsCutShort) })
+	err := s.queue.write(ctx, queuedRows{rows: sortedRows{batch}, count: batch.Rows(), isCutShort: batch.IsCutShort, release: release})
 	if err != nil {
 		return err
 	}

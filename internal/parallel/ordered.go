@@ -6,6 +6,10 @@ import "context"
 // awaitTurn before that part. awaitTurn returns nil once all earlier calls have succeeded, and an error if they never
 // will. It may be called repeatedly or not at all.
 func InOrder[T any](ctx context.Context, limit int, items []T, do func(ctx context.Context, item T, awaitTurn func() error) error) error {
+	if limit <= 1 || len(items) <= 1 {
+		return oneByOne(ctx, items, do)
+	}
+
 	turns := make([]chan struct{}, len(items)+1)
 	for i := range turns {
 		turns[i] = make(chan struct{})
@@ -23,6 +27,20 @@ func InOrder[T any](ctx context.Context, limit int, items []T, do func(ctx conte
 		close(turns[i+1])
 		return nil
 	})
+}
+
+// oneByOne is InOrder without the cost of goroutines and channels, which a wide table would pay for each column.
+func oneByOne[T any](ctx context.Context, items []T, do func(ctx context.Context, item T, awaitTurn func() error) error) (err error) {
+	defer Recover(&err)
+	for _, item := range items {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := do(ctx, item, func() error { return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Await waits until done is closed. If ctx ends first, it returns the cause.

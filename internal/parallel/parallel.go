@@ -43,6 +43,18 @@ func ForEach[T any](ctx context.Context, limit int, items []T, do func(ctx conte
 	return workers.Wait() //nolint:wrapcheck // The callback adds the context.
 }
 
+// Range is the indexes [From, To).
+type Range struct{ From, To int }
+
+// Divide divides n indexes evenly into the given number of ranges, but at least one, and at most n.
+func Divide(n, parts int) []Range {
+	ranges := make([]Range, min(n, max(1, parts)))
+	for i := range ranges {
+		ranges[i] = Range{From: i * n / len(ranges), To: (i + 1) * n / len(ranges)}
+	}
+	return ranges
+}
+
 // PanicError is a recovered panic. Libraries panic on some corrupt input, which must not end the process.
 type PanicError struct {
 	Value any

@@ -53,13 +53,19 @@ func (d *decoder) release() {
 
 // decodeAll calls visit with the selected rows of each page that has any.
 func (d *decoder) decodeAll(desc parquet.ColumnDescriptor, in Input, codecs *parquet.CodecPool, visit func(*Vector) error) error {
+	return d.decodeRun(desc, in.allPages(), codecs, visit)
+}
+
+// decodeRun is like decodeAll for some of the pages.
+func (d *decoder) decodeRun(desc parquet.ColumnDescriptor, run pageRun, codecs *parquet.CodecPool, visit func(*Vector) error) error {
+	in := run.in
 	d.start(desc, in, codecs)
 	if in.Source == nil {
 		return d.generateMissing(visit)
 	}
 
-	for n, rows := range in.Source.pageRows {
-		if in.Rows.count(rows.from, rows.to) == 0 {
+	for n := run.from; n < run.to; n++ {
+		if rows := in.Source.pageRows[n]; in.Rows.count(rows.from, rows.to) == 0 {
 			continue
 		}
 		page, err := d.decodePage(n)

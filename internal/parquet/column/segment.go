@@ -115,8 +115,9 @@ func (b *pageBuffers) encodeCodes(v *Vector, maxCode uint32) []byte {
 }
 
 // AppendTo appends the rows from the given one on to the vectors of the same columns. rows is the number of rows in
-// the segment. The caller must have checked that the segment is what NewSegment returned.
-func (s Segment) AppendTo(vectors []*Vector, from, rows int64, o Options) error {
+// the segment. The caller must have checked that the segment is what NewSegment returned. AppendTo does not use the
+// vectors until awaitTurn has succeeded.
+func (s Segment) AppendTo(vectors []*Vector, from, rows int64, o Options, awaitTurn func() error) error {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
@@ -135,6 +136,9 @@ func (s Segment) AppendTo(vectors []*Vector, from, rows int64, o Options) error 
 			return err
 		}
 		Selection{From: from, To: rows}.apply(&d.page, rowRange{to: rows})
+		if err := awaitTurn(); err != nil {
+			return err
+		}
 		if err := v.append(&d.page, &scratch.used, math.MaxInt64); err != nil {
 			return err
 		}

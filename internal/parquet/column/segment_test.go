@@ -49,7 +49,7 @@ func TestSegment_RoundTrip(t *testing.T) {
 	segment, size, err := NewSegment(in, make([]Hints, len(in)), o)
 	require.NoError(t, err)
 
-	require.NoError(t, segment.AppendTo(out, 0, rows, o))
+	require.NoError(t, segment.AppendTo(out, 0, rows, o, func() error { return nil }))
 	for _, v := range out {
 		size -= v.Size() - NewVector(v.desc).Size()
 	}
@@ -58,7 +58,7 @@ func TestSegment_RoundTrip(t *testing.T) {
 
 	// A merge reads the rest of a block again.
 	const from = 1003
-	require.NoError(t, segment.AppendTo(out, from, rows, o))
+	require.NoError(t, segment.AppendTo(out, from, rows, o, func() error { return nil }))
 	for i, c := range columns {
 		want := slices.Concat(slices.Concat(byRow[i], byRow[i][from:])...)
 		assert.True(t, slices.Equal(want, entriesOf(out[i])), c.name)

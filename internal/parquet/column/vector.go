@@ -70,20 +70,6 @@ func (v *Vector) Release() {
 	v.Reset()
 }
 
-// Append decodes the selected rows of an input and appends them. It returns ErrTooLarge before
-// Size exceeds maxBytes. After an error the vector must be discarded or truncated.
-func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
-	scratch := o.Buffers.get()
-	defer o.Buffers.put(scratch)
-
-	// Do not keep the input's bytes reachable.
-	defer func() { v.dictionary = nil }()
-
-	return in.annotate(scratch.decoder.decodeAll(v.desc, in, o.Codecs, func(page *Vector) error {
-		return v.append(page, &scratch.used, maxBytes)
-	}))
-}
-
 // append copies the slots and values of a decoded page. It returns ErrTooLarge instead of growing beyond maxBytes.
 // The pages of one input must share used.
 func (v *Vector) append(page *Vector, used *usedValues, maxBytes int64) error {
@@ -338,6 +324,9 @@ func (v *Vector) Entries() int64 { return int64(max(len(v.slots), v.values.len()
 func (v *Vector) Size() int64 {
 	return int64(slotBytes*(len(v.slots)+len(v.rowStarts)) + len(v.rep) + len(v.values.data) + offsetBytes*len(v.values.offsets))
 }
+
+// SlotBytes returns the size of a result of Take, apart from the values that it shares.
+func (v *Vector) SlotBytes() int64 { return int64(slotBytes*len(v.slots) + len(v.rep)) }
 
 // Capacity returns the bytes that are allocated for rows.
 func (v *Vector) Capacity() int64 {

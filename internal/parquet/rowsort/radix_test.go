@@ -19,7 +19,11 @@ func requireStableSort(t *testing.T, values [][]byte) {
 		want[i] = uint32(i)
 	}
 	slices.SortStableFunc(want, func(a, b uint32) int { return bytes.Compare(values[a], values[b]) })
-	require.Equal(t, want, keys.SortedRows())
+	for _, workers := range []int{1, 2, 7} {
+		got, err := keys.SortedRows(t.Context(), workers)
+		require.NoError(t, err)
+		require.True(t, slices.Equal(want, got), "%d workers", workers)
+	}
 }
 
 func TestSortedRows_MatchesStableSort(t *testing.T) {
@@ -33,7 +37,7 @@ func TestSortedRows_MatchesStableSort(t *testing.T) {
 			return fmt.Appendf(nil, "common/%d/common/%d/%d", r.IntN(3), r.IntN(3), r.IntN(200))
 		},
 	} {
-		for _, rows := range []int{0, 1, minDigitSortRows - 1, minDigitSortRows, minRadixSortRows - 1, minRadixSortRows, 5000} {
+		for _, rows := range []int{0, 1, minDigitSortRows - 1, minDigitSortRows, minRadixSortRows - 1, minRadixSortRows, 5000, 7 * minWorkerRows} {
 			t.Run(fmt.Sprintf("%s-%d", name, rows), func(t *testing.T) {
 				r, values := rand.New(rand.NewPCG(1, 2)), make([][]byte, rows)
 				for i := range values {

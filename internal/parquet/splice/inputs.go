@@ -6,6 +6,7 @@ import (
 	"math"
 	"sync"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
@@ -64,6 +65,32 @@ func (in *inputs) ofColumn(i int) ([]column.Input, error) {
 		out = append(out, input)
 	}
 	return out, nil
+}
+
+// columnBytes returns the uncompressed size of each output column in the inputs.
+func (in *inputs) columnBytes() []int64 {
+	sizes := make([]int64, len(in.columns))
+	for n, rg := range in.rowGroups {
+		for i, origin := range in.origins[n] {
+			if origin.Source >= 0 {
+				sizes[i] += rg.prorate(rg.metadata().Columns[origin.Source].Meta.TotalUncompressed)
+			}
+		}
+	}
+	return sizes
+}
+
+// parseAhead parses the chunks of a repeated column concurrently, because counting their rows decompresses them.
+func (in *inputs) parseAhead(ctx context.Context, i, workers int) error {
+	if workers == 1 || in.columns[i].Descriptor.MaxRep == 0 {
+		return nil
+	}
+	return parallel.ForEach(ctx, workers, in.rowGroups, func(_ context.Context, n int, rg RowGroup) error {
+		if leaf := in.origins[n][i].Source; leaf >= 0 {
+			_, _ = rg.source(leaf, in.opts.Column) // ofColumn reports the error.
+		}
+		return nil
+	})
 }
 
 // convertVariant shreds a variant as the output does. It encodes each batch at once, to bound memory.

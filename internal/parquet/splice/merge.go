@@ -24,6 +24,8 @@ const (
 	blockIndexBytes = 128
 	// maxBlockBytes limits a block, apart from its dictionaries. Writing a block takes several copies of it.
 	maxBlockBytes = 8 << 20
+	// minConcurrentBlockBytes is the size to which blocks shrink so that each worker can write one.
+	minConcurrentBlockBytes = 2 << 20
 )
 
 // rowKey orders rows by sort key and then by input position, so no two rows are equal.
@@ -59,27 +61,18 @@ func (s *Sorter) spillRun(ctx context.Context) error {
 		s.spill = newSpillFile(file, s.schema.Columns(), s.opts)
 	}
 
-	rows := s.buffer.sortedRows()
-	blockBytes := min(s.sort.windowBytes()/(min(runs, maxRuns)*blocksPerWindow), s.buffer.batchBytes, maxBlockBytes+4*s.buffer.sharedBytes())
-	for len(rows) > 0 {
-		batch, err := s.buffer.take(ctx, rows[:s.buffer.leadingKeys(rows, blockBytes)], blockBytes)
-		if err != nil {
-			return err
-		}
-
-		first := s.buffer.rowKey(int(rows[0]))
-		first.key = bytes.Clone(first.key)
-		var keyBytes int64
-		for _, row := range rows[:batch.Rows()] {
-			keyBytes += int64(len(s.buffer.keys.At(int(row))))
-		}
-		if err := s.spill.write(ctx, batch, first, keyBytes); err != nil {
-			return err
-		}
-		rows = rows[batch.Rows():]
+	rows, err := s.buffer.sortedRows(ctx)
+	if err != nil {
+		return err
 	}
 
-	s.spill.runs++
+	memory, workers := s.buffer.batchBytes+s.sort.extraMemory()/2, int64(s.opts.workers())
+	blockBytes := min(max(memory/workers, minConcurrentBlockBytes), maxBlockBytes) + 4*s.buffer.sharedBytes()
+	blockBytes = max(1, min(blockBytes, s.sort.windowBytes()/(min(runs, maxRuns)*blocksPerWindow), s.buffer.batchBytes))
+	writers := min(workers, memory/blockBytes, s.buffer.size()/blockBytes)
+	if err := s.spill.writeRun(ctx, s.buffer, rows, blockBytes, int(writers)); err != nil {
+		return err
+	}
 	s.buffer.reset()
 	return nil
 }
@@ -88,7 +81,7 @@ func (s *Sorter) spillRun(ctx context.Context) error {
 // blocks with the smallest first rows. No row outside the window precedes the first row of the next
 // block, so all rows before that bound are final. At most one block per run has rows left, and
 // stays in the window.
-func (s *Sorter) merge(ctx context.Context, emit func(rows []uint32) error) error {
+func (s *Sorter) merge(ctx context.Context, out *emitter) error {
 	queue := slices.SortedFunc(slices.Values(s.spill.blocks), func(a, b *block) int { return a.first.compare(b.first) })
 
 	s.buffer.limit = s.sort.windowBytes()
@@ -108,7 +101,7 @@ func (s *Sorter) merge(ctx context.Context, emit func(rows []uint32) error) erro
 		if err != nil {
 			return err
 		}
-		if err := emit(s.buffer.sortedRows()[:final]); err != nil {
+		if err := out.emit(ctx, final); err != nil {
 			return err
 		}
 
@@ -136,31 +129,42 @@ func (s *Sorter) blocksThatFit(window, queue []*block) int {
 // loadWindow buffers the blocks, marks their rows before bound as merged, and returns the number of
 // those rows. A nil bound includes all rows.
 func (s *Sorter) loadWindow(ctx context.Context, window []*block, bound *rowKey) (final int, err error) {
-	// In file order, rows with equal keys are in input order. That keeps the sort stable.
-	slices.SortFunc(window, func(a, b *block) int { return cmp.Compare(a.offset, b.offset) })
+	// In this order, rows with equal keys are in input order. That keeps the sort stable.
+	slices.SortFunc(window, func(a, b *block) int { return cmp.Or(cmp.Compare(a.run, b.run), a.first.compare(b.first)) })
 
-	var remaining int64
+	var total int64
 	for _, b := range window {
-		remaining += b.memory
+		total += b.memory
 	}
-	if remaining > s.sort.totalMemory()/100*outputPercent {
+	if total > s.sort.totalMemory()/100*outputPercent {
 		return 0, column.ErrTooLarge
 	}
 
-	var loaded int64
-	for _, b := range window {
-		start := int(s.buffer.rows())
-		rows := b.rows - b.merged
-		s.buffer.reserve(loaded, b.memory, remaining)
-		loaded += b.memory
-		remaining -= b.memory
-		if err := s.spill.read(ctx, b, s.buffer); err != nil {
+	// The first block shows how to allocate the buffer. The others are read in batches.
+	batchBytes := min(s.buffer.batchBytes, 2*maxBlockBytes*int64(s.opts.workers()))
+	for rest, loaded := window, int64(0); len(rest) > 0; {
+		n, size := 1, rest[0].memory
+		for ; loaded > 0 && n < len(rest) && size+rest[n].memory <= batchBytes; n++ {
+			size += rest[n].memory
+		}
+		s.buffer.reserve(loaded, size, total-loaded)
+		if err := s.spill.read(ctx, rest[:n], s.buffer); err != nil {
 			return 0, err
 		}
+		if err := s.buffer.computeKeys(ctx, size); err != nil {
+			return 0, err
+		}
+		loaded += size
+		rest = rest[n:]
+	}
 
-		n := sort.Search(int(rows), func(i int) bool { return bound != nil && s.buffer.rowKey(start+i).compare(*bound) > 0 })
+	start := 0
+	for _, b := range window {
+		rows := int(b.rows - b.merged)
+		n := sort.Search(rows, func(i int) bool { return bound != nil && s.buffer.rowKey(start+i).compare(*bound) > 0 })
 		b.merged += int64(n)
 		final += n
+		start += rows
 	}
 	return final, nil
 }

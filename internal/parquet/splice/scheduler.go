@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -38,11 +39,15 @@ type columnRange struct {
 
 func newColumnScheduler(columns []schema.Column, o *Options, rangesPerWorker int) *columnScheduler {
 	s := &columnScheduler{columns: columns, opts: o}
-	n := min(len(columns), rangesPerWorker*o.workers())
-	for i := range n {
-		s.ranges = append(s.ranges, columnRange{number: i, from: i * len(columns) / n, to: (i + 1) * len(columns) / n})
+	for i, r := range parallel.Divide(len(columns), rangesPerWorker*o.workers()) {
+		s.ranges = append(s.ranges, columnRange{number: i, from: r.From, to: r.To})
 	}
 	return s
+}
+
+// clone returns a scheduler with the same ranges, for another goroutine.
+func (s *columnScheduler) clone() *columnScheduler {
+	return &columnScheduler{columns: s.columns, opts: s.opts, ranges: slices.Clone(s.ranges)}
 }
 
 // run calls task for each column number, concurrently. The error names the column.
@@ -69,6 +74,20 @@ func (s *columnScheduler) runRanges(ctx context.Context, task func(columnRange) 
 			return err
 		})
 	})
+}
+
+// divideWorkers returns how many workers each of several concurrent tasks should use, given their sizes. A task that
+// dominates the others takes the workers that they leave idle. Every task gets at least one.
+func divideWorkers(workers int, sizes []int64) []int {
+	total := 1.0
+	for _, size := range sizes {
+		total += float64(max(0, size))
+	}
+	parts := make([]int, len(sizes))
+	for i, size := range sizes {
+		parts[i] = max(1, int(math.Round(float64(workers)*float64(size)/total)))
+	}
+	return parts
 }
 
 // inColumn adds the name of a column to an error, after that of the file if it has one.

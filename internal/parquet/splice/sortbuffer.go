@@ -29,8 +29,7 @@ type sortBuffer struct {
 	opts          *Options
 	order         rowsort.Order
 	keyColumns    map[int]int // column number by field ID
-	workers       int
-	limit         int64 // bytes of buffered rows
+	limit         int64       // bytes of buffered rows
 	batchBytes    int64
 	maxRowBytes   int64 // limit for a row that has the buffer to itself
 
@@ -38,21 +37,17 @@ type sortBuffer struct {
 	numbers []int64 // input position of each row
 	keys    rowsort.Keys
 
-	decoding, taking *columnScheduler
-	newKeys          []rowsort.Keys // by worker
-	batch            Batch
-	keyBytes         int64 // average size of the keys that were computed last
-	batchRowBytes    int64 // average size of the rows that take returned last
+	decoding *columnScheduler
+	newKeys  []rowsort.Keys // by worker
+	keyBytes int64          // average size of the keys that were computed last
 }
 
 func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sortBuffer, error) {
-	workers := opts.workers()
 	b := &sortBuffer{
-		opts: opts, order: o.Order, keyColumns: make(map[int]int), workers: workers,
+		opts: opts, order: o.Order, keyColumns: make(map[int]int),
 		limit: o.Memory / 100 * bufferPercent, batchBytes: max(1, min(o.Memory/100*batchPercent, maxBatchBytes)),
 		maxRowBytes: o.Memory / 100 * outputPercent,
-		decoding:    newColumnScheduler(columns, opts, fineRanges), taking: newColumnScheduler(columns, opts, fineRanges),
-		newKeys: make([]rowsort.Keys, workers),
+		decoding:    newColumnScheduler(columns, opts, fineRanges),
 	}
 	for _, id := range o.Order.FieldIDs() {
 		i := slices.IndexFunc(columns, func(c schema.Column) bool { return c.ID == id && c.Descriptor.MaxRep == 0 })
@@ -65,7 +60,6 @@ func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sort
 	for _, c := range columns {
 		b.columnOptions = append(b.columnOptions, opts.columnOptions(c))
 		b.vectors = append(b.vectors, column.NewVector(c.Descriptor))
-		b.batch.Columns = append(b.batch.Columns, column.NewVector(c.Descriptor))
 	}
 	return b, nil
 }
@@ -137,7 +131,7 @@ func (b *sortBuffer) reset() {
 
 // decode appends each column's inputs and computes the new keys. The caller has already appended
 // the row numbers. After an error, the buffer has only its earlier rows.
-func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(column int) ([]column.Input, error)) (err error) {
+func (b *sortBuffer) decode(ctx context.Context, inputs *inputs) (err error) {
 	marks := make([]column.Mark, len(b.vectors))
 	for i, v := range b.vectors {
 		marks[i] = v.Mark()
@@ -158,19 +152,16 @@ func (b *sortBuffer) decode(ctx context.Context, o column.Options, inputs func(c
 		room.Store(b.maxRowBytes)
 	}
 
+	workers := divideWorkers(b.opts.workers(), inputs.columnBytes())
 	err = b.decoding.run(ctx, func(i int) error {
-		parts, err := inputs(i)
+		if err := inputs.parseAhead(ctx, i, workers[i]); err != nil {
+			return err
+		}
+		parts, err := inputs.ofColumn(i)
 		if err != nil {
 			return err
 		}
-		for _, in := range parts {
-			before := b.vectors[i].Size()
-			if err := b.vectors[i].Append(in, o, before+room.Load()); err != nil {
-				return err
-			}
-			room.Add(before - b.vectors[i].Size())
-		}
-		return nil
+		return b.vectors[i].AppendAll(ctx, parts, b.opts.Column, workers[i], &room)
 	})
 	if err != nil {
 		return err
@@ -188,12 +179,16 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 
 	// Workers share the limit, because long keys may be adjacent. They report in steps to avoid contention.
 	var used atomic.Int64
-	step := maxBytes / int64(8*b.workers)
-	err := parallel.ForEach(ctx, b.workers, b.newKeys, func(_ context.Context, worker int, keys rowsort.Keys) error {
+	workers := b.opts.workers()
+	if len(b.newKeys) != workers {
+		b.newKeys = make([]rowsort.Keys, workers)
+	}
+	step := maxBytes / int64(8*workers)
+	err := parallel.ForEach(ctx, workers, b.newKeys, func(_ context.Context, worker int, keys rowsort.Keys) error {
 		encode := b.keyEncoder(b.order, b.vectors)
 		keys.Reset()
 		var reported int64
-		for row, end := first+rows*worker/b.workers, first+rows*(worker+1)/b.workers; row < end; row++ {
+		for row, end := first+rows*worker/workers, first+rows*(worker+1)/workers; row < end; row++ {
 			keys.Add(encode, row)
 			if added := int64(len(keys.Bytes)) - reported; added > step {
 				if used.Add(added) > maxBytes {
@@ -218,11 +213,11 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 }
 
 // sortedRows returns the row numbers in key order, and prepares the vectors for take.
-func (b *sortBuffer) sortedRows() []uint32 {
+func (b *sortBuffer) sortedRows(ctx context.Context) ([]uint32, error) {
 	for _, v := range b.vectors {
 		v.Deduplicate(b.opts.Column, b.batchBytes)
 	}
-	return b.keys.SortedRows()
+	return b.keys.SortedRows(ctx, b.opts.workers())
 }
 
 // sharedBytes returns the size of the dictionaries, which every batch may repeat.
@@ -233,14 +228,14 @@ func (b *sortBuffer) sharedBytes() (n int64) {
 	return n
 }
 
-// leadingKeys returns how many of the rows have keys that fit in maxBytes together. It is at least 1.
-func (b *sortBuffer) leadingKeys(rows []uint32, maxBytes int64) int {
+// leadingKeys returns the leading rows whose keys fit in maxBytes together, but at least one.
+func (b *sortBuffer) leadingKeys(rows []uint32, maxBytes int64) []uint32 {
 	for n, row := range rows {
 		if maxBytes -= int64(len(b.keys.At(int(row)))); maxBytes < 0 {
-			return max(1, n)
+			return rows[:max(1, n)]
 		}
 	}
-	return len(rows)
+	return rows
 }
 
 // keyEncoder returns an Encoder for the sort keys of the rows in vectors.
@@ -260,40 +255,58 @@ func (b *sortBuffer) leadingRun(order rowsort.Order, rows []uint32) int {
 	return sort.Search(len(rows), func(i int) bool { return !bytes.HasPrefix(b.keys.At(int(rows[i])), prefix) })
 }
 
-// take returns as many of the given rows as fit in maxBytes, starting with the first and including
-// at least that one. The result is valid until the next call.
-func (b *sortBuffer) take(ctx context.Context, rows []uint32, maxBytes int64) (*Batch, error) {
-	rowBytes := cmp.Or(b.batchRowBytes, b.size()/b.rows())
-	for {
-		// Aim below the limit, so that similar rows fit at the first attempt, and leave no small remainder.
-		if n := int64(len(rows)); n*rowBytes > maxBytes {
-			batches := (n-1)/max(1, maxBytes/rowBytes*9/10) + 1
-			rows = rows[:(n-1)/batches+1]
-		}
+// leadingRows returns the leading rows that are expected to fit in maxBytes, but at least one. rowBytes is the size of
+// similar rows, or 0 for the average.
+func (b *sortBuffer) leadingRows(rows []uint32, rowBytes, maxBytes int64) []uint32 {
+	rowBytes = cmp.Or(rowBytes, b.size()/b.rows())
+	n := int64(len(rows))
+	if n*rowBytes <= maxBytes {
+		return rows
+	}
 
+	// Aim below the limit, so that similar rows fit at the first attempt, and leave no small remainder.
+	batches := (n-1)/max(1, maxBytes/rowBytes*9/10) + 1
+	return rows[:(n-1)/batches+1]
+}
+
+// newBatch returns an empty batch for take.
+func (b *sortBuffer) newBatch() *Batch {
+	batch := &Batch{}
+	for range b.vectors {
+		batch.Columns = append(batch.Columns, &column.Vector{})
+	}
+	return batch
+}
+
+// take sets batch to as many of the given rows as fit in maxBytes, starting with the first and including at least that
+// one. It may be called concurrently. It needs no scratch memory, and so does not wait for the workers, which it feeds.
+func (b *sortBuffer) take(ctx context.Context, batch *Batch, rows []uint32, maxBytes int64) error {
+	workers := b.opts.workers()
+	ranges := parallel.Divide(len(b.vectors)+1, coarseRanges*workers) // The row numbers follow the columns.
+	for {
 		var size atomic.Int64
-		if err := b.taking.runRanges(ctx, func(r columnRange) error {
+		err := parallel.ForEach(ctx, workers, ranges, func(_ context.Context, _ int, r parallel.Range) error {
 			var n int64
-			for i := r.from; i < r.to; i++ {
-				b.vectors[i].Take(b.batch.Columns[i], rows)
-				n += b.batch.Columns[i].EncodedSizeBound(b.columnOptions[i])
+			for i := r.From; i < min(r.To, len(b.vectors)); i++ {
+				b.vectors[i].Take(batch.Columns[i], rows)
+				n += batch.Columns[i].EncodedSizeBound(b.columnOptions[i])
 			}
 			size.Add(n)
+
+			if r.To > len(b.vectors) {
+				numbers := slices.Grow(batch.InputRows[:0], len(rows))
+				for _, row := range rows {
+					numbers = append(numbers, b.numbers[row])
+				}
+				batch.InputRows = numbers
+			}
 			return nil
-		}); err != nil {
-			return nil, err
-		}
+		})
 
-		rowBytes = size.Load()/int64(len(rows)) + rowOverheadBytes
-		if len(rows) == 1 || int64(len(rows))*rowBytes <= maxBytes {
-			break
+		batch.rowBytes = size.Load()/int64(len(rows)) + rowOverheadBytes
+		if err != nil || len(rows) == 1 || int64(len(rows))*batch.rowBytes <= maxBytes {
+			return err
 		}
+		rows = b.leadingRows(rows, batch.rowBytes, maxBytes)
 	}
-
-	b.batchRowBytes = rowBytes
-	b.batch.InputRows = b.batch.InputRows[:0]
-	for _, row := range rows {
-		b.batch.InputRows = append(b.batch.InputRows, b.numbers[row])
-	}
-	return &b.batch, nil
 }

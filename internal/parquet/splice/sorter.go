@@ -1,15 +1,11 @@
 package splice
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"sync"
 
-	"golang.org/x/sync/errgroup"
-
-	"compactor/internal/parallel"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
@@ -26,7 +22,7 @@ const (
 	minBufferPercent = 20
 	// batchPercent is the part that the rows being decoded or spilled may take.
 	batchPercent = 10
-	// outputPercent is the part that the buffered rows and the row group being encoded share.
+	// outputPercent is the part that the buffered rows and the row groups being encoded share.
 	outputPercent = 90
 	// minWindowPercent is the part that buffers rows during a merge if they all become one row group.
 	minWindowPercent = 40
@@ -45,11 +41,20 @@ type SortOptions struct {
 	Memory int64
 	// InputMemory is the memory of the loaded inputs in bytes. Sort adds it to the budget.
 	InputMemory int64
+	// ExtraMemory, if set, returns further bytes for batches that are in use at the same time. It never falls.
+	ExtraMemory func() int64
 	// CreateSpillFile is called at most once, when the rows exceed the budget.
 	CreateSpillFile func() (rowsort.File, error)
 }
 
 func (o SortOptions) totalMemory() int64 { return o.Memory + o.InputMemory }
+
+func (o SortOptions) extraMemory() int64 {
+	if o.ExtraMemory == nil {
+		return 0
+	}
+	return o.ExtraMemory()
+}
 
 // windowBytes returns the limit for the buffered rows during a merge.
 func (o SortOptions) windowBytes() int64 {
@@ -68,6 +73,8 @@ type Sorter struct {
 	buffer *sortBuffer
 	spill  *spillFile // nil while all rows fit
 	rows   int64
+
+	inputBytes, decodedBytes int64 // of all rows; the latter is an estimate
 }
 
 // NewSorter returns a Sorter for rows with the output schema s. The caller must close it.
@@ -89,6 +96,8 @@ func (s *Sorter) Add(ctx context.Context, rowGroups []RowGroup) error {
 	var size int64
 	for _, rg := range rowGroups {
 		estimate := s.buffer.estimate(rg)
+		s.inputBytes += rg.Bytes()
+		s.decodedBytes += estimate
 		if size+estimate > s.buffer.batchBytes {
 			if err := s.addBatch(ctx, batch, size); err != nil {
 				return err
@@ -184,7 +193,7 @@ func (s *Sorter) decode(ctx context.Context, rowGroups []RowGroup) error {
 	for row := range rows {
 		s.buffer.numbers = append(s.buffer.numbers, s.rows+row)
 	}
-	if err = s.buffer.decode(ctx, s.opts.Column, inputs.ofColumn); err == nil {
+	if err = s.buffer.decode(ctx, inputs); err == nil {
 		s.rows += rows
 	}
 	return err
@@ -196,52 +205,15 @@ func (s *Sorter) decode(ctx context.Context, rowGroups []RowGroup) error {
 // Sort checks its own result: it recomputes the keys of each batch, except for a curve, and
 // verifies that every row appears once. Otherwise the error wraps ErrMisordered.
 func (s *Sorter) Sort(ctx context.Context, batchRows func(ready int64) int64, write func(*Batch) error) error {
-	// Files record their sort order, and readers may rely on it. They record no curve.
-	promised := s.sort.Order
-	if i := slices.IndexFunc(promised.Keys, func(k rowsort.Key) bool { return k.Curve != nil }); i >= 0 {
-		promised.Keys = promised.Keys[:i]
-	}
-
-	partitions := rowsort.Order{Keys: s.sort.Order.Keys[:s.sort.PartitionKeys]}
-	check := sortCheck{seen: column.NewRowSet(s.rows)}
-	emit := func(rows []uint32) error {
-		maxBytes := min(max(s.sort.totalMemory()/100*outputPercent-s.buffer.capacity(), s.buffer.batchBytes), maxBatchBytes)
-		// Dictionaries get extra room, because smaller batches would repeat them instead of making them smaller.
-		maxBytes += min(2*s.buffer.sharedBytes(), s.buffer.batchBytes)
-
-		for len(rows) > 0 {
-			ready := int64(s.buffer.leadingRun(partitions, rows))
-			wanted := min(max(1, batchRows(ready)), ready)
-			batch, err := s.buffer.take(ctx, rows[:wanted], maxBytes)
-			if err != nil {
-				return err
-			}
-			batch.Partition = partitions.Values(s.buffer.keyColumn(batch.Columns), 0)
-			rows = rows[batch.Rows():]
-			endsWindow := len(rows) == 0 && check.rows+batch.Rows() < s.rows
-			batch.IsCutShort = batch.Rows() < wanted || endsWindow
-
-			var checking errgroup.Group
-			checking.Go(func() (err error) {
-				defer parallel.Recover(&err)
-				return check.add(batch, s.buffer.keyEncoder(promised, batch.Columns))
-			})
-			writeErr := write(batch)
-			if err := errors.Join(checking.Wait(), writeErr); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-
+	out := newEmitter(s, batchRows, write)
 	var err error
 	if s.spill == nil {
-		err = emit(s.buffer.sortedRows())
+		err = out.emit(ctx, int(s.rows))
 	} else if err = s.spillRun(ctx); err == nil {
-		err = s.merge(ctx, emit)
+		err = s.merge(ctx, out)
 	}
-	if err == nil && check.rows != s.rows {
-		err = fmt.Errorf("%w: %d rows in, %d rows out", ErrMisordered, s.rows, check.rows)
+	if err == nil && out.rows != s.rows {
+		err = fmt.Errorf("%w: %d rows in, %d rows out", ErrMisordered, s.rows, out.rows)
 	}
 	return err
 }
@@ -269,7 +241,7 @@ func (s *Sorter) Close() error {
 }
 
 // Batch holds consecutive rows of a sort's output. It is valid only during the call that receives
-// it, and must not be modified.
+// it, unless that calls Retain. It must not be modified.
 type Batch struct {
 	Columns []*column.Vector
 	// InputRows holds the position of each row among the rows that were added.
@@ -278,6 +250,15 @@ type Batch struct {
 	Partition []any
 	// IsCutShort is set if the batch ends because no more rows fit in memory.
 	IsCutShort bool
+
+	rowBytes int64 // upper estimate of the memory for encoding a row
+	users    sync.WaitGroup
+}
+
+// Retain keeps the batch valid until release is called. The sort continues as far as its memory allows, but does not end before that.
+func (b *Batch) Retain() (release func()) {
+	b.users.Add(1)
+	return b.users.Done
 }
 
 // Rows returns the number of rows.
@@ -292,27 +273,4 @@ func (b *Batch) Split(row int) (before, after *Batch) {
 		before.Columns, after.Columns = append(before.Columns, first), append(after.Columns, rest)
 	}
 	return before, after
-}
-
-// sortCheck verifies the output of a sort.
-type sortCheck struct {
-	seen          column.RowSet
-	rows          int64
-	key, previous []byte
-}
-
-func (c *sortCheck) add(batch *Batch, encodeKey rowsort.Encoder) error {
-	for i, number := range batch.InputRows {
-		if c.seen.Has(number) {
-			return fmt.Errorf("%w: input row %d appears twice", ErrMisordered, number)
-		}
-		c.seen.Add(number)
-
-		c.previous, c.key = c.key, encodeKey(c.previous[:0], i)
-		if bytes.Compare(c.previous, c.key) > 0 {
-			return fmt.Errorf("%w: row %d of the outputs is out of order", ErrMisordered, c.rows)
-		}
-		c.rows++
-	}
-	return nil
 }

@@ -1,12 +1,16 @@
 package splice
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
+	"sync"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
@@ -30,17 +34,19 @@ func spillError(err error) error {
 type spillFile struct {
 	file      rowsort.File
 	opts      column.Options
-	hints     []column.Hints
 	scheduler *columnScheduler
 
-	blocks []*block
 	runs   int
+	buffer []byte // for reading
+
+	mu     sync.Mutex // for appending a block
+	blocks []*block
 	size   int64
-	buffer []byte
 }
 
 // block locates consecutive rows of a run.
 type block struct {
+	run          int
 	first        rowKey
 	rows         int64
 	memory       int64 // bytes in a sortBuffer
@@ -53,22 +59,54 @@ type block struct {
 func newSpillFile(file rowsort.File, columns []schema.Column, o Options) *spillFile {
 	opts := o.Column
 	opts.Codecs = parquet.NewCodecPool(parquet.Zstd, 1)
-	return &spillFile{file: file, opts: opts, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, &o, coarseRanges)}
+	return &spillFile{file: file, opts: opts, scheduler: newColumnScheduler(columns, &o, coarseRanges)}
 }
 
-// write appends a block. keyBytes is the total size of its sort keys.
-func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBytes int64) error {
-	segments := make([]column.Segment, len(f.scheduler.ranges))
+// writeRun appends the sorted rows of a buffer as blocks of at most blockBytes. Each writer takes a consecutive part of the rows.
+func (f *spillFile) writeRun(ctx context.Context, from *sortBuffer, rows []uint32, blockBytes int64, writers int) error {
+	f.runs++
+	return parallel.ForEach(ctx, writers, parallel.Divide(len(rows), writers), func(ctx context.Context, _ int, r parallel.Range) error {
+		w := blockWriter{file: f, scheduler: f.scheduler.clone(), hints: make([]column.Hints, len(from.vectors))}
+		batch := from.newBatch()
+		for rest := rows[r.From:r.To]; len(rest) > 0; rest = rest[batch.Rows():] {
+			next := from.leadingKeys(from.leadingRows(rest, batch.rowBytes, blockBytes), blockBytes)
+			if err := from.take(ctx, batch, next, blockBytes); err != nil {
+				return err
+			}
+
+			b := &block{run: f.runs, first: from.rowKey(int(rest[0])), rows: batch.Rows()}
+			b.first.key = bytes.Clone(b.first.key)
+			for _, row := range rest[:b.rows] {
+				b.memory += rowOverheadBytes + int64(len(from.keys.At(int(row))))
+			}
+			if err := w.write(ctx, b, batch); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// blockWriter holds the state of a goroutine that writes blocks.
+type blockWriter struct {
+	file      *spillFile
+	scheduler *columnScheduler
+	hints     []column.Hints
+	buffer    []byte
+}
+
+// write appends the rows of a block to the file, and completes its description.
+func (w *blockWriter) write(ctx context.Context, b *block, batch *Batch) error {
+	segments := make([]column.Segment, len(w.scheduler.ranges))
 	sizes := make([]int64, len(segments))
-	if err := f.scheduler.runRanges(ctx, func(r columnRange) (err error) {
-		segments[r.number], sizes[r.number], err = column.NewSegment(batch.Columns[r.from:r.to], f.hints[r.from:r.to], f.opts)
+	if err := w.scheduler.runRanges(ctx, func(r columnRange) (err error) {
+		segments[r.number], sizes[r.number], err = column.NewSegment(batch.Columns[r.from:r.to], w.hints[r.from:r.to], w.file.opts)
 		return err
 	}); err != nil {
 		return err
 	}
 
-	b := &block{first: first, rows: batch.Rows(), offset: f.size, memory: keyBytes + batch.Rows()*rowOverheadBytes}
-	raw := f.buffer[:0]
+	raw := w.buffer[:0]
 	for _, number := range batch.InputRows {
 		raw = binary.AppendUvarint(raw, uint64(number))
 	}
@@ -77,19 +115,69 @@ func (f *spillFile) write(ctx context.Context, batch *Batch, first rowKey, keyBy
 		raw = append(raw, segment.Data...)
 		b.memory += sizes[i]
 	}
+	w.buffer = raw
 
 	b.size = int64(len(raw))
 	b.checksum = crc32.ChecksumIEEE(raw)
+	return w.file.append(b, raw)
+}
+
+func (f *spillFile) append(b *block, raw []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	b.offset = f.size
 	f.blocks = append(f.blocks, b)
 	f.size += b.size
-	f.buffer = raw
 	_, err := f.file.Write(raw)
 	return spillError(err)
 }
 
-// read appends the unmerged rows of a block to the buffer.
-func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error {
-	raw := f.buffer[:b.size] // The buffer has held every block.
+// loadedBlock is a block in memory.
+type loadedBlock struct {
+	block    *block
+	raw      []byte
+	numbers  []int64          // of the unmerged rows
+	segments []column.Segment // alias raw
+}
+
+// read appends the unmerged rows of blocks to the buffer, without their keys.
+func (f *spillFile) read(ctx context.Context, blocks []*block, into *sortBuffer) error {
+	var size, rows int64
+	for _, b := range blocks {
+		size += b.size
+		rows += b.rows - b.merged
+	}
+	first := into.rows()
+	f.buffer = slices.Grow(f.buffer[:0], int(size))[:size]
+	into.numbers = slices.Grow(into.numbers, int(rows))[:first+rows]
+
+	loaded := make([]*loadedBlock, len(blocks))
+	raw, numbers := f.buffer, into.numbers[first:]
+	for i, b := range blocks {
+		loaded[i] = &loadedBlock{block: b, raw: raw[:b.size], numbers: numbers[:b.rows-b.merged]}
+		raw, numbers = raw[b.size:], numbers[b.rows-b.merged:]
+	}
+	if err := parallel.ForEach(ctx, into.opts.workers(), loaded, func(_ context.Context, _ int, l *loadedBlock) error { return f.load(l) }); err != nil {
+		return err
+	}
+
+	sizes := make([]int64, len(f.scheduler.ranges))
+	for _, l := range loaded {
+		for i, segment := range l.segments {
+			sizes[i] += int64(segment.Uncompressed)
+		}
+	}
+	workers := divideWorkers(into.opts.workers(), sizes)
+	return f.scheduler.runRanges(ctx, func(r columnRange) error {
+		return parallel.InOrder(ctx, workers[r.number], loaded, func(_ context.Context, l *loadedBlock, awaitTurn func() error) error {
+			return l.segments[r.number].AppendTo(into.vectors[r.from:r.to], l.block.merged, l.block.rows, f.opts, awaitTurn)
+		})
+	})
+}
+
+// load fills the bytes and the row numbers of l, and finds its segments.
+func (f *spillFile) load(l *loadedBlock) error {
+	b, raw := l.block, l.raw
 	if _, err := f.file.ReadAt(raw, b.offset); err != nil {
 		return spillError(err)
 	}
@@ -97,7 +185,7 @@ func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error 
 		return fmt.Errorf("%w: checksum mismatch at offset %d", ErrSpill, b.offset)
 	}
 
-	// The checksum shows that these are the bytes that write produced.
+	// The checksum shows that these are the bytes that blockWriter produced.
 	nextNumber := func() int64 {
 		number, n := binary.Uvarint(raw)
 		raw = raw[n:]
@@ -105,21 +193,15 @@ func (f *spillFile) read(ctx context.Context, b *block, into *sortBuffer) error 
 	}
 	for row := range b.rows {
 		if number := nextNumber(); row >= b.merged {
-			into.numbers = append(into.numbers, number)
+			l.numbers[row-b.merged] = number
 		}
 	}
-	segments := make([]column.Segment, len(f.scheduler.ranges))
-	for i := range segments {
-		segments[i].Uncompressed = int(nextNumber())
+	l.segments = make([]column.Segment, len(f.scheduler.ranges))
+	for i := range l.segments {
+		l.segments[i].Uncompressed = int(nextNumber())
 		size := nextNumber()
-		segments[i].Data = raw[:size]
+		l.segments[i].Data = raw[:size]
 		raw = raw[size:]
 	}
-
-	if err := f.scheduler.runRanges(ctx, func(r columnRange) error {
-		return segments[r.number].AppendTo(into.vectors[r.from:r.to], b.merged, b.rows, f.opts)
-	}); err != nil {
-		return err
-	}
-	return into.computeKeys(ctx, b.memory)
+	return nil
 }
