@@ -3,9 +3,11 @@ package column
 import (
 	"bytes"
 	"slices"
+	"sync"
 
 	"github.com/parquet-go/bitpack/unsafecast"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/rowsort"
 )
@@ -201,12 +203,22 @@ func (v *Vector) Deduplicate(o Options, maxBytes int64) {
 
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
-	scratch.dictionary.reset(v.desc)
-	if indexed := scratch.dictionary.index(v, int(maxBytes)); indexed != nil {
-		copy(v.slots, indexed.slots)
-		v.values.reset(v.desc)
-		v.values.addAll(indexed.values)
+	d := &scratch.dictionary
+	d.reset(v.desc)
+	indices := make([]uint32, v.values.len())
+	for i := range indices {
+		if indices[i] = d.lookupOrAdd(v.values.value(uint32(i))); int64(len(d.values.data)) > maxBytes {
+			return
+		}
 	}
+
+	for i, slot := range v.slots {
+		if slot < nullSlot {
+			v.slots[i] = indices[slot]
+		}
+	}
+	v.values.reset(v.desc)
+	v.values.addAll(&d.values)
 }
 
 // Take sets dst to the given rows of v, in that order, reusing its memory. dst shares the values of
@@ -369,6 +381,8 @@ func EstimateSize(desc parquet.ColumnDescriptor, values, uncompressed int64) int
 type Growth struct {
 	Next  float64 // after the next append
 	Final float64 // after the last append
+	// Workers is the number of goroutines that map the memory. Otherwise the one that appends would take every page fault.
+	Workers int
 }
 
 // Reserve returns s with capacity for its final size, unless the next append already fits.
@@ -376,9 +390,28 @@ func Reserve[T byte | uint32 | int | int64](s []T, g Growth) []T {
 	if length := float64(len(s)); float64(cap(s)) < length*g.Next {
 		larger := make([]T, int(length*max(g.Next, g.Final)))
 		adviseHugePages(unsafecast.Slice[byte](larger))
+		touchPages(unsafecast.Slice[byte](larger), g.Workers)
 		return append(larger[:0], s...)
 	}
 	return s
+}
+
+// touchPages writes to every page of a large buffer that is still zero, on several goroutines.
+func touchPages(buffer []byte, workers int) {
+	const pageBytes, minWorkerBytes = 4 << 10, 4 << 20
+	if workers = min(workers, len(buffer)/minWorkerBytes); workers < 2 {
+		return
+	}
+
+	var touching sync.WaitGroup
+	for _, r := range parallel.Divide(len(buffer), workers) {
+		touching.Go(func() {
+			for i := r.From; i < r.To; i += pageBytes {
+				buffer[i] = 0
+			}
+		})
+	}
+	touching.Wait()
 }
 
 // Reserve applies the function Reserve to the vector's buffers.

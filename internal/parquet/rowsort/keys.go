@@ -2,6 +2,8 @@ package rowsort
 
 import (
 	"encoding/binary"
+	"slices"
+	"sync"
 )
 
 // Keys holds the concatenated sort keys of rows. The zero value is empty.
@@ -16,12 +18,27 @@ func (k *Keys) Add(encode Encoder, row int) {
 	k.Ends = append(k.Ends, len(k.Bytes))
 }
 
-// AddAll appends the keys of other.
-func (k *Keys) AddAll(other Keys) {
-	for _, end := range other.Ends {
-		k.Ends = append(k.Ends, len(k.Bytes)+end)
+// AddAll appends the keys of parts, in order. It copies each part on its own goroutine.
+func (k *Keys) AddAll(parts []Keys) {
+	size, rows := len(k.Bytes), len(k.Ends)
+	for _, part := range parts {
+		k.Bytes = slices.Grow(k.Bytes, len(part.Bytes))[:len(k.Bytes)+len(part.Bytes)]
+		k.Ends = slices.Grow(k.Ends, len(part.Ends))[:len(k.Ends)+len(part.Ends)]
 	}
-	k.Bytes = append(k.Bytes, other.Bytes...)
+
+	var copying sync.WaitGroup
+	for _, part := range parts {
+		start, ends := size, k.Ends[rows:]
+		copying.Go(func() {
+			copy(k.Bytes[start:], part.Bytes)
+			for i, end := range part.Ends {
+				ends[i] = start + end
+			}
+		})
+		size += len(part.Bytes)
+		rows += len(part.Ends)
+	}
+	copying.Wait()
 }
 
 // Reset removes all keys but retains the memory.

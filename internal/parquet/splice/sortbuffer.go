@@ -21,6 +21,10 @@ const (
 	rowOverheadBytes = 8 + rowsort.SortBytesPerRow
 	// spareCapacity allows for later rows being somewhat larger than forecast.
 	spareCapacity = 1.1
+	// smallDictionaryBytes is the size of a dictionary that every worker has room for.
+	smallDictionaryBytes = 2 << 20
+	// maxShortValueBytes covers numbers, decimals and UUIDs.
+	maxShortValueBytes = 16
 )
 
 // sortBuffer holds decoded rows and their sort keys in memory.
@@ -33,9 +37,10 @@ type sortBuffer struct {
 	batchBytes    int64
 	maxRowBytes   int64 // limit for a row that has the buffer to itself
 
-	vectors []*column.Vector
-	numbers []int64 // input position of each row
-	keys    rowsort.Keys
+	vectors    []*column.Vector
+	longValues []*column.Vector // the vectors whose values can grow much without a dictionary
+	numbers    []int64          // input position of each row
+	keys       rowsort.Keys
 
 	decoding *columnScheduler
 	newKeys  []rowsort.Keys // by worker
@@ -59,7 +64,11 @@ func newSortBuffer(columns []schema.Column, o SortOptions, opts *Options) (*sort
 
 	for _, c := range columns {
 		b.columnOptions = append(b.columnOptions, opts.columnOptions(c))
-		b.vectors = append(b.vectors, column.NewVector(c.Descriptor))
+		v := column.NewVector(c.Descriptor)
+		b.vectors = append(b.vectors, v)
+		if c.Descriptor.Type == parquet.ByteArray || c.Descriptor.Width() > maxShortValueBytes {
+			b.longValues = append(b.longValues, v)
+		}
 	}
 	return b, nil
 }
@@ -94,7 +103,7 @@ func (b *sortBuffer) reserve(buffered, next, remaining int64) {
 	}
 
 	final := min(1+float64(remaining)/float64(buffered), float64(b.limit)/float64(b.size()))
-	growth := column.Growth{Next: min(final, 1+float64(next)/float64(buffered)), Final: spareCapacity * final}
+	growth := column.Growth{Next: min(final, 1+float64(next)/float64(buffered)), Final: spareCapacity * final, Workers: b.opts.workers()}
 	for _, v := range b.vectors {
 		v.Reserve(growth)
 	}
@@ -205,24 +214,30 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	}
 
 	before := len(b.keys.Bytes)
-	for _, keys := range b.newKeys {
-		b.keys.AddAll(keys)
-	}
+	b.keys.AddAll(b.newKeys)
 	b.keyBytes = int64((len(b.keys.Bytes) - before) / max(1, rows))
 	return nil
 }
 
 // sortedRows returns the row numbers in key order, and prepares the vectors for take.
 func (b *sortBuffer) sortedRows(ctx context.Context) ([]uint32, error) {
-	for _, v := range b.vectors {
+	// Small dictionaries are merged concurrently. A large one needs all of the spare memory.
+	err := parallel.ForEach(ctx, b.opts.workers(), b.vectors, func(_ context.Context, _ int, v *column.Vector) error {
+		v.Deduplicate(b.opts.Column, min(b.batchBytes, smallDictionaryBytes))
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range b.longValues {
 		v.Deduplicate(b.opts.Column, b.batchBytes)
 	}
 	return b.keys.SortedRows(ctx, b.opts.workers())
 }
 
-// sharedBytes returns the size of the dictionaries, which every batch may repeat.
+// sharedBytes returns the size of the dictionaries of long values, which every batch may repeat.
 func (b *sortBuffer) sharedBytes() (n int64) {
-	for _, v := range b.vectors {
+	for _, v := range b.longValues {
 		n += v.SharedBytes()
 	}
 	return n
