@@ -130,6 +130,21 @@ func TestMemory_LargeSort(t *testing.T) {
 	require.Equal(t, rows, rowCount(t, f.load()))
 }
 
+// The shipped pod has no CPU limit, so it sees all cores of its node. More of them must not need more memory.
+func TestMemory_ManyCPUs(t *testing.T) {
+	testenv.Long(t)
+	f, rows := newBlobFixture(t, 48)
+	for _, c := range []struct{ cpus, mib int64 }{{64, 256}, {16, 768}, {64, 1536}} {
+		f.env["GOMAXPROCS"] = fmt.Sprint(c.cpus)
+		for _, layout := range []string{"--server-side-copy=never", "--sort-order=b"} {
+			peak := f.compactPeakRSS("--memory", fmt.Sprintf("%dMiB", c.mib), "--rewrite-all", "--verify", "--temp-dir", t.TempDir(), layout)
+			t.Logf("%d CPUs, %s: peak %d of %d MiB", c.cpus, layout, peak>>20, c.mib)
+			require.Less(t, peak, c.mib<<20*13/10)
+		}
+	}
+	require.Equal(t, rows, rowCount(t, f.load()))
+}
+
 // Rewriting a file with 500 columns stays within 1.3 times --memory.
 func TestMemory_WideFile(t *testing.T) {
 	testenv.Integration(t)

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
@@ -112,15 +114,52 @@ func TestSorter_IsStableAtAnyBudget(t *testing.T) {
 			})
 			rg, want := loadRowGroup(t, payloadSchema(), raw), sortedByKey(readLeafRows(t, raw))
 
-			for _, budget := range []int64{tinyMemory, 1 << 30} {
-				s := newTestSorter(t, payloadSchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(2)}, budget, rg)
+			for _, c := range []struct{ budget, workers, extra int64 }{{tinyMemory, 2, 0}, {tinyMemory, 16, 1 << 30}, {1 << 30, 16, 0}} {
+				s := newTestSorter(t, payloadSchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(c.workers)}, c.budget, rg)
+				s.sort.ExtraMemory = func() int64 { return c.extra }
 				require.NoError(t, s.Add(t.Context(), []RowGroup{rg}))
 				out, _ := writeSorted(t, s, 5000)
 				requireRows(t, want, out)
-				assert.Equal(t, budget == tinyMemory, s.Spilled().Runs > 1)
+				assert.Equal(t, c.budget == tinyMemory, s.Spilled().Runs > 1)
 			}
 		})
 	}
+}
+
+// A merge reuses its buffer and its batches. Each batch is read only once the sort cannot proceed without that.
+func TestSorter_KeepsRetainedBatches(t *testing.T) {
+	rg := descendingRows(t, 20_000)
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSorter(t, keySchema(), Options{Column: columnOptions(), Workers: parallel.NewSemaphore(4)}, tinyMemory, rg)
+		require.NoError(t, s.Add(t.Context(), []RowGroup{rg}))
+		retained := make(chan func(), rg.Rows())
+		next := 1 - rg.Rows()
+		go func() {
+			defer close(retained)
+			assert.NoError(t, s.Sort(t.Context(), func(int64) int64 { return 500 }, func(b *Batch) error {
+				release := b.Retain()
+				retained <- func() {
+					defer release()
+					for row := range b.InputRows {
+						value, _ := b.Columns[0].Value(row)
+						require.Equal(t, next, int64(binary.LittleEndian.Uint64(value)))
+						next++
+					}
+				}
+				return nil
+			}))
+		}()
+
+		mostWaiting := 0
+		for read := range retained {
+			synctest.Wait()
+			mostWaiting = max(mostWaiting, len(retained))
+			read()
+		}
+		assert.EqualValues(t, 1, next)
+		assert.Greater(t, mostWaiting, 1)
+		assert.Greater(t, s.Spilled().Runs, 1)
+	})
 }
 
 func TestSorter_ReportsInputRows(t *testing.T) {
