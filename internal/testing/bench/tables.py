@@ -1,7 +1,7 @@
 """Generates and caches the input tables.
 
 NAME.db is a SQLite catalog that holds the input as db.t. NAME.json is the fingerprint of its rows,
-computed from the TPC-H source data. It is written last, and marks the input as complete.
+computed from the source data. It is written last, and marks the input as complete.
 """
 import json
 import os
@@ -20,6 +20,7 @@ from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import StaticTable
 from pyiceberg.transforms import YearTransform
 
+import logs
 import spark
 
 SCALE = float(os.environ.get("TPCH_SCALE", 1))
@@ -41,6 +42,12 @@ UPSERTS = """
         SELECT * REPLACE ('U' AS o_orderstatus, batch + 1 + o_custkey // 5 % 10 AS batch)
         FROM inserts WHERE o_custkey % 5 = 0)
     FROM inserts UNION ALL FROM updates WHERE batch <= (SELECT max(batch) FROM inserts)"""
+
+# At any scale factor, the logs and the narrow table have about as many bytes and files as lineitem.
+LOG_FILES, LOG_ROWS_PER_FILE = round(200 * SCALE), 7_000
+NARROW = f"""
+    SELECT 1767225600000000 + 1000 * n + (hash(n) % 997)::BIGINT AS micros, (hash(n) % 99991)::INT AS sensor, hash(-n) / 1e17 AS reading
+    FROM range({round(10_000_000 * SCALE)}) t(n)"""
 
 
 def connect():
@@ -84,6 +91,7 @@ class Input:
         self.fingerprint = json.loads((ROOT / f"{name}.json").read_text())
         self.metadata = metadata_file(self.catalog)
         self.files = data_files(self.metadata)
+        self.size = sum(map(os.path.getsize, self.files))
 
 
 def generate(name):
@@ -100,6 +108,11 @@ def generate(name):
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000, partition_by_year="l_shipdate")
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(3_000_000 * SCALE)}", 1_500)
+            case "logs":
+                db.register("logs", pyarrow.concat_tables(logs.batch(i, LOG_ROWS_PER_FILE, LOG_FILES * LOG_ROWS_PER_FILE) for i in range(LOG_FILES)))
+                write_with_pyiceberg(db, name, "FROM logs", LOG_ROWS_PER_FILE)
+            case "narrow":
+                write_with_pyiceberg(db, name, NARROW, 50_000)
             case "spark" | "spark-deletes":
                 write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), "l_partkey % 50 = 0")
             case "nested" | "nested-deletes":

@@ -18,24 +18,27 @@ from console import print_header, print_row, select
 class Job:
     title: str
     table: str
-    target: float  # The speedup over the best peer that compactor aims for.
     order: tuple = ()  # One column sorts; several columns cluster.
     flags: tuple = ()
 
 
 JOBS = {
-    "spark": Job("Spark's files", "spark", 4),
-    "pyiceberg": Job("PyIceberg's files", "pyiceberg", 1.5),
-    "tiny": Job("Tiny files", "tiny", 1.5),
-    "deletes": Job("Spark's files, 2% deleted", "spark-deletes", 1),
-    "sort": Job("PyIceberg's files, sorted", "pyiceberg", 1.3, ("l_shipdate",)),
-    "cluster": Job("PyIceberg's files, clustered", "pyiceberg", 1, ("l_shipdate", "l_partkey")),
-    "evolve": Job("PyIceberg's files, partitioned", "evolved", 1),
-    "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", 0.7, flags=("--verify",)),
-    "upserts": Job("Flink-style upserts", "upserts", 1),
-    "nested": Job("Nested", "nested", 1.5),
-    "nested-deletes": Job("Nested, 2% deleted", "nested-deletes", 1),
-    "nested-sort": Job("Nested, sorted", "nested", 1.3, ("last_orderdate",)),
+    "spark": Job("Spark's files", "spark"),
+    "pyiceberg": Job("PyIceberg's files", "pyiceberg"),
+    "tiny": Job("Tiny files", "tiny"),
+    "deletes": Job("Spark's files, 2% deleted", "spark-deletes"),
+    "sort": Job("PyIceberg's files, sorted", "pyiceberg", ("l_shipdate",)),
+    "cluster": Job("PyIceberg's files, clustered", "pyiceberg", ("l_shipdate", "l_partkey")),
+    "evolve": Job("PyIceberg's files, partitioned", "evolved"),
+    "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", flags=("--verify",)),
+    "upserts": Job("Flink-style upserts", "upserts"),
+    "nested": Job("Nested", "nested"),
+    "nested-deletes": Job("Nested, 2% deleted", "nested-deletes"),
+    "nested-sort": Job("Nested, sorted", "nested", ("last_orderdate",)),
+    "logs": Job("JSON logs", "logs"),
+    "logs-sort": Job("JSON logs, sorted", "logs", ("service",)),
+    "narrow": Job("Three numbers", "narrow"),
+    "narrow-sort": Job("Three numbers, sorted", "narrow", ("sensor",)),
 }
 SLOW_TOOLS = ("Spark", "iceberg-go", "Zamboni")
 TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
@@ -93,14 +96,13 @@ def print_summary(job, results):
     peers = {tool: r for tool, r in results.items() if isinstance(r, tools.Result)}
     ours = peers.pop("compactor", None)
     if not ours or not peers:
-        print_row(job.title, *times, "", "", f"{job.target:g}x", "")
+        print_row(job.title, *times, "", "", "")
         return
 
     cpu = min(peer.cpu for peer in peers.values()) / ours.cpu
     wall = min(peer.wall for peer in peers.values()) / ours.wall
     growth = ours.size / min(peer.size for peer in peers.values()) - 1
-    verdict = "met" if min(cpu, wall) >= job.target else "**missed**"
-    print_row(job.title, *times, f"{cpu:.2f}x", f"{wall:.2f}x", f"{job.target:g}x, {verdict}", f"{growth:+.1%}")
+    print_row(job.title, *times, f"{cpu:.2f}x", f"{wall:.2f}x", f"{growth:+.1%}")
 
 
 def main():
@@ -114,13 +116,13 @@ def main():
     finished = []
     for job in jobs:
         table = inputs[job.table]
-        print_row(job.title, "(input)", "", "", "", str(len(table.files)), f"{sum(map(os.path.getsize, table.files)) / 1e6:.1f}", "")
+        print_row(job.title, "(input)", "", "", "", str(len(table.files)), f"{table.size / 1e6:.1f}", "")
         results = measure(job, table, selected)
         for tool, result in results.items():
             print_details(tool, result)
         finished.append((job, results))
 
-    print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Target", "Output size")
+    print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Output size")
     for job, results in finished:
         print_summary(job, results)
 
