@@ -10,6 +10,7 @@ usage() {
 Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
+  cores        The cores that one file group of 500 MB keeps busy, against release 0.3.0
   steady       The cost of scheduled runs on a growing table, against Spark
   fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
   queries      The cost of queries after appends, updates and upserts, against Spark
@@ -53,6 +54,18 @@ use_spark() {
 	local packages=("$cache"/engines-spark/lib/python*/site-packages) sqlite=("$cache"/reference-catalog/sqlite-jdbc-*.jar)
 	export JAVA_HOME=$java_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]}
 	export BENCH_SPARK_JARS="$cache/iceberg-spark-$spark_scala-$iceberg_version/*:${sqlite[0]}"
+}
+
+# build_baseline builds release 0.3.0 from the Git history, once, and exports its path.
+build_baseline() {
+	local commit=9d5dbb52
+	local source=$cache/baseline-$commit
+	export TPCH_BASELINE=$source/bin/compactor
+	[ ! -x "$TPCH_BASELINE" ] || return 0
+
+	mkdir -p "$source"
+	git archive "$commit" | tar -x -C "$source" || die "cannot extract commit $commit; set TPCH_BASELINE to the binary of a release"
+	make -C "$source" build >&2
 }
 
 # tpch builds the selected Go programs and runs the named script of internal/testing/bench.
@@ -110,6 +123,10 @@ queries | upserts)
 	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale "$1"
 	;;
 tpch) tpch tpch ;;
+cores)
+	[ -n "${TPCH_BASELINE:-}" ] || build_baseline
+	TPCH_SCALE=${TPCH_SCALE:-3} TPCH_TOOLS=compactor tpch cores
+	;;
 convert) TPCH_TOOLS=compactor tpch convert ;;
 go) run 'test' ./... -run '^$' -bench . -benchmem ;;
 claim) run 'test' ./pkg/claim -run '^$' -bench Bakery -benchtime 500x ;;

@@ -23,6 +23,9 @@ TIME_LIMIT = float(os.environ.get("TPCH_TIMEOUT", 300))
 # These tools merge the data files, and ignore the table's delete files.
 MERGERS = ("DuckDB", "Polars")
 
+# These variables have the paths of compactor's binaries.
+BINARIES = {"compactor": "TPCH_COMPACTOR", "baseline": "TPCH_BASELINE"}
+
 
 class WrongResult(Exception):
     """The tool reported success, but did not do the job."""
@@ -40,15 +43,16 @@ class Result:
     scan: float = 0
 
 
-def run(tool, table, order, flags):
+def run(tool, table, order, flags, simulated_cores=None):
+    """Returns a Result. With simulated_cores, which only BINARIES support, its wall time is an estimate for that many cores."""
     original = set(table.directory.rglob("*"))
     for file in table.files:
         Path(file).read_bytes()  # Every tool starts with the input in the page cache.
 
     try:
         with tempfile.TemporaryDirectory(dir=tables.ROOT) as scratch:
-            if tool == "compactor":
-                result = run_compactor(table, order, flags, scratch)
+            if tool in BINARIES:
+                result = run_compactor(tool, table, (*flags, *order_flags(order)), simulated_cores, scratch)
             elif tool == "iceberg-go":
                 result = run_iceberg_go(table, scratch)
             elif tool == "Zamboni":
@@ -83,12 +87,19 @@ def measure(command, directory):
     return Result([], usage["cpu"], usage["wall"], usage["memory"]), usage["output"]
 
 
-def run_compactor(table, order, flags, scratch):
+def order_flags(order):
+    return ("--sort-order" if len(order) == 1 else "--cluster-by", ",".join(order)) if order else ()
+
+
+def run_compactor(tool, table, flags, simulated_cores, scratch):
     catalog = shutil.copy(table.catalog, scratch)
-    if order:
-        flags += ("--sort-order" if len(order) == 1 else "--cluster-by", ",".join(order))
-    binary = os.path.abspath(os.environ["TPCH_COMPACTOR"])
-    result, _ = measure([binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"], scratch)
+    binary = os.path.abspath(os.environ[BINARIES[tool]])
+    command = [binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"]
+    if simulated_cores:
+        result, times = measure([sys.executable, HERE / "simulate.py", str(simulated_cores), *command], scratch)
+        result.cpu, result.wall = map(float, times.split())
+    else:
+        result, _ = measure(command, scratch)
     result.files = tables.data_files(tables.metadata_file(catalog))
     return result
 
