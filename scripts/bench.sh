@@ -11,6 +11,7 @@ Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
   cores        The cores that one file group of 500 MB keeps busy, against release 0.3.0
+  backlog      Eight partitions on a store with slow connections, with and without a claim
   steady       The cost of scheduled runs on a growing table, against Spark
   fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
   queries      The cost of queries after appends, updates and upserts, against Spark
@@ -99,7 +100,7 @@ scale() {
 }
 
 case ${1:-} in
-latency | metadata | history | scheduled | incremental | files | check) scale "$1" ;;
+backlog | latency | metadata | history | scheduled | incremental | files | check) scale "$1" ;;
 steady)
 	scripts/setup.sh integration
 	use_spark

@@ -3,7 +3,6 @@ import dataclasses
 import shutil
 
 import duckdb
-from pyiceberg.io.pyarrow import _dataframe_to_data_files
 
 import harness
 import rows
@@ -19,17 +18,13 @@ def query(files):
 
 
 def generate(source, files):
-    catalog = source.open_catalog(warehouse=f"s3://{s3.BUCKET}", staging=str(s3.staging(source)), **{"py-io-impl": "s3.StagingIO"})
+    catalog = s3.staging_catalog(source)
     data = duckdb.sql(query(files)).to_arrow_table()
 
     flat, partitioned = (catalog.create_table(f"db.{name}", data.schema) for name in ("flat", "partitioned"))
     partitioned.update_spec().add_identity("part").commit()
     for table in flat, partitioned:
-        # This is the writer behind Table.append, without the cost of thousands of commits.
-        with table.transaction() as transaction, transaction.update_snapshot().fast_append() as append:
-            for start in range(0, len(data), ROWS_PER_FILE):
-                for file in _dataframe_to_data_files(table.metadata, data.slice(start, ROWS_PER_FILE), table.io):
-                    append.append_data_file(file)
+        rows.append(table, data, ROWS_PER_FILE)
 
     for i in range(IDLE_TABLES):
         catalog.create_table(f"db.idle{i}", data.schema).append(data.slice(0, ROWS_PER_FILE))

@@ -2,6 +2,7 @@
 import duckdb
 import pyarrow
 import pyarrow.parquet
+from pyiceberg.io.pyarrow import _dataframe_to_data_files
 
 from harness import expect
 
@@ -14,6 +15,14 @@ def query(count, partitions):
     """Returns the SQL for rows with consecutive IDs, ordered by partition."""
     return f"""SELECT (id * {partitions} // {count})::INT AS part, id, (id * 2654435761 % 1000003 / 100)::DOUBLE AS amount,
         'user-' || id * 40503 % 99991 AS name FROM range({count}) t(id)"""
+
+
+def append(table, data, rows_per_file):
+    """Uses the writer behind PyIceberg's Table.append, without the cost of a commit for each file."""
+    with table.transaction() as transaction, transaction.update_snapshot().fast_append() as commit:
+        for start in range(0, len(data), rows_per_file):
+            for file in _dataframe_to_data_files(table.metadata, data.slice(start, rows_per_file), table.io):
+                commit.append_data_file(file)
 
 
 def check(source, expected_query, expected_files, table="t"):

@@ -31,6 +31,10 @@ class StagingIO(PyArrowFileIO):
         return "file", "", location.replace(f"s3://{BUCKET}", self.properties["staging"])
 
 
+def staging_catalog(source):
+    return source.open_catalog(warehouse=f"s3://{BUCKET}", staging=str(staging(source)), **{"py-io-impl": "s3.StagingIO"})
+
+
 def client_env(endpoint):
     """Returns the settings of compactor and rclone."""
     return {"AWS_ENDPOINT_URL": endpoint, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION,

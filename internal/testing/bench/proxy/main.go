@@ -30,6 +30,7 @@ type proxy struct {
 	latency    time.Duration
 	limit      int64
 	stallEvery int64
+	bandwidth  int64
 	clock      clock
 
 	requests atomic.Int64
@@ -45,6 +46,7 @@ func main() {
 	flag.DurationVar(&p.latency, "latency", 30*time.Millisecond, "delay of each request")
 	flag.Int64Var(&p.limit, "limit", 0, "respond with 503 SlowDown above this many concurrent requests")
 	flag.Int64Var(&p.stallEvery, "stall-every", 0, "never respond to one in this many requests")
+	flag.Int64Var(&p.bandwidth, "bandwidth", 0, "bytes per second of each request and response")
 	flag.Parse()
 
 	p.upstream = &httputil.ReverseProxy{
@@ -54,7 +56,7 @@ func main() {
 		BufferPool: &bufferPool{},
 		ErrorLog:   log.New(io.Discard, "", 0), // Clients may cancel requests.
 		ModifyResponse: func(r *http.Response) error {
-			r.Body = countedBody{ReadCloser: r.Body, bytes: &p.bytes}
+			r.Body = countedBody{ReadCloser: p.pace(r.Body), bytes: &p.bytes}
 			return p.clock.ageResponse(r)
 		},
 	}
@@ -97,7 +99,27 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer p.admitted.Add(-1)
 
 	<-time.After(p.latency)
+	r.Body = p.pace(r.Body)
 	p.upstream.ServeHTTP(w, r)
+}
+
+// pace limits a body to the bandwidth, if there is one.
+func (p *proxy) pace(body io.ReadCloser) io.ReadCloser {
+	if p.bandwidth == 0 {
+		return body
+	}
+	return pacedBody{ReadCloser: body, bandwidth: p.bandwidth}
+}
+
+type pacedBody struct {
+	io.ReadCloser
+	bandwidth int64
+}
+
+func (b pacedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	<-time.After(time.Duration(int64(n) * int64(time.Second) / b.bandwidth))
+	return n, err
 }
 
 type countedBody struct {
