@@ -86,14 +86,18 @@ func TestDryRun_Compact(t *testing.T) {
 	require.Equal(t, tbl.CurrentSnapshot().SnapshotID, plan.SnapshotID)
 
 	start()
-	r := f.compact("--max-hold", "1ms")
+	r := f.compact("--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1")
 	require.Equal(t, 0, r.code, r.stderr)
 	step := r.step(t)
-	require.Len(t, step.Rounds, 3)
 	after := f.load()
-	for i, g := range plan.Groups {
-		require.ElementsMatch(t, g.Files, filesRemovedBySnapshot(t, after, *step.Rounds[i].Snapshot), "round %d must rewrite group %d of the plan", i+1, i+1)
+	require.ElementsMatch(t, plan.Groups[0].Files, filesRemovedBySnapshot(t, after, *step.Rounds[0].Snapshot))
+
+	// The size of later rounds depends on the duration of the first.
+	var removed []string
+	for _, round := range step.Rounds[1:] {
+		removed = append(removed, filesRemovedBySnapshot(t, after, *round.Snapshot)...)
 	}
+	require.ElementsMatch(t, append(plan.Groups[1].Files, plan.Groups[2].Files...), removed)
 }
 
 // filesRemovedBySnapshot returns the sorted paths of the data files that a snapshot removed.

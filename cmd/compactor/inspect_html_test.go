@@ -160,7 +160,7 @@ func TestCompact_SmallFilesLeftMatchesInspect(t *testing.T) {
 	textfile := filepath.Join(t.TempDir(), "compactor.prom")
 	f := &fixture{t: t, env: map[string]string{"COMPACTOR_METRICS_TEXTFILE": textfile, "COMPACTOR_CLAIM_MAX_ROUNDS": "1"}}
 	for _, want := range []int{6 + 1, 2, 2} { // The compacted file of each partition is still small.
-		r := f.compactor("compact", "--config", config, "-o", "json", "--max-hold", "1ms", "left.events")
+		r := f.compactor("compact", "--config", config, "-o", "json", "--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1", "left.events")
 		require.Equal(t, 0, r.code, r.stderr)
 
 		var rep struct {

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"net/http"
+	"path"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -110,6 +112,38 @@ func TestMaxHold_EveryStepYields(t *testing.T) {
 			require.Zero(t, f.runOnTable("check").code)
 		})
 	}
+}
+
+// The claim does not serialize the groups, and a writer on another node does not wait for them.
+func TestMaxHold_RoundOfManyGroupsYields(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	const groups = 16
+	m := newMesh(t)
+	f := m.newFixture(t)
+	size := tabletest.LargestFileSize(t, tabletest.AppendFilesInOneCommit(t, f.create(), 2*groups, 2))
+
+	// The outage starts once every group is uploading its output.
+	var uploads atomic.Int64
+	started, ended := make(chan struct{}), make(chan struct{})
+	f.s3.Handle(testenv.Rule{Action: stall(ended), Match: func(r *http.Request) bool {
+		isOutput := r.Method == http.MethodPut && path.Ext(r.URL.Path) == ".parquet"
+		if isOutput && uploads.Add(1) == groups {
+			close(started)
+		}
+		return isOutput
+	}})
+
+	p := f.start(f.compactArgs("--max-hold", "1ms", "--max-concurrent-file-group-rewrites", itoa(groups), "--memory", "8GiB",
+		"--min-input-files", "2", "--target-file-size", itoa(2*size), "--max-file-group-size", itoa(2*size))...)
+	f.db = m[1]
+	r := f.writeDuring(outage{started: started, end: sync.OnceFunc(func() { close(ended) })}, p)
+
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	require.Len(t, r.step(t).Rounds, 1)
+	require.Contains(t, r.stdout, "claim_yields")
+	require.Len(t, tabletest.Files(t, f.load()), groups+1)
+	require.Len(t, tabletest.Rows(t, f.load()), 2*groups*2+1)
 }
 
 // A backoff ends the hold long before max_hold does.

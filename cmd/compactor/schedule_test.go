@@ -56,7 +56,7 @@ func TestSchedule_BacklogGoesLast(t *testing.T) {
 	run := func() (commits []string) {
 		clockOffset.Store(0)
 		f.catalog.ResetRequests()
-		r := f.compactor("compact", "--config", f.config, "--max-duration", "1h", "--max-hold", "1ms",
+		r := f.compactor("compact", "--config", f.config, "--max-duration", "1h", "--max-hold", "1ms", "--max-concurrent-file-group-rewrites", "1",
 			"--target-file-size", itoa(5*size), "--min-file-size", itoa(size+1), large[0]+".*")
 		require.Zero(t, r.code, r.stdout+r.stderr)
 		for _, q := range f.catalog.Requests() {

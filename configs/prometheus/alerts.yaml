@@ -72,11 +72,6 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} files could not be deleted"
-      - alert: CompactorClaimHeldTooLong
-        expr: histogram_quantile(0.99, compactor_claim_hold_seconds_bucket) > 60
-        labels: {severity: ticket}
-        annotations:
-          summary: "claims were held for longer than a minute, blocking writers that do not queue: lower claim.max_hold"
       - alert: CompactorLosesClaims
         expr: compactor_claims_lost > 0
         for: 50h

@@ -11,8 +11,6 @@ tests:
       - {series: 'compactor_table_exit_code', values: "0x800"}
       - {series: 'compactor_deletes{result="failed"}', values: "0x800"}
       - {series: 'compactor_deletes{result="left"}', values: "7x800"}
-      - {series: 'compactor_claim_hold_seconds_bucket{le="10.24"}', values: "5x800"}
-      - {series: 'compactor_claim_hold_seconds_bucket{le="+Inf"}', values: "5x800"}
       - {series: compactor_claims_lost, values: "0x800"}
       - {series: compactor_foreign_commits, values: "0x800"}
       - {series: compactor_groups_left, values: "0x800"}
@@ -26,7 +24,6 @@ tests:
       - {eval_time: 120h, alertname: CompactorNeverSucceeded}
       - {eval_time: 120h, alertname: CompactorTableFails}
       - {eval_time: 120h, alertname: CompactorDeletesFail}
-      - {eval_time: 120h, alertname: CompactorClaimHeldTooLong}
       - {eval_time: 120h, alertname: CompactorLosesClaims}
       - {eval_time: 120h, alertname: CompactorTablesHaveOtherWriters}
       - {eval_time: 120h, alertname: CompactorFallsBehind}
@@ -37,9 +34,6 @@ tests:
       - {series: compactor_last_run_timestamp_seconds, values: "0x800"}
       - {series: 'compactor_table_exit_code{table="sales.orders"}', values: "4x800"}
       - {series: 'compactor_deletes{result="failed"}', values: "3x800"}
-      - {series: 'compactor_claim_hold_seconds_bucket{le="163.84"}', values: "0x800"}
-      - {series: 'compactor_claim_hold_seconds_bucket{le="655.36"}', values: "5x800"}
-      - {series: 'compactor_claim_hold_seconds_bucket{le="+Inf"}', values: "5x800"}
       - {series: compactor_claims_lost, values: "1x800"}
       - {series: compactor_foreign_commits, values: "2x800"}
       - {series: compactor_groups_left, values: "9 0x800"}
@@ -73,11 +67,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, result: failed}
             exp_annotations: {summary: "3 files could not be deleted"}
-      - eval_time: 10m
-        alertname: CompactorClaimHeldTooLong
-        exp_alerts:
-          - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "claims were held for longer than a minute, blocking writers that do not queue: lower claim.max_hold"}
       - eval_time: 51h
         alertname: CompactorLosesClaims
         exp_alerts:

@@ -19,7 +19,6 @@ import (
 	"compactor/internal/runner"
 	"compactor/internal/step/compact"
 	"compactor/internal/step/distributed"
-	"compactor/pkg/claim"
 )
 
 // CompactOptions configures [Maintainer.Compact]. A zero field leaves the choice to the table's policy.
@@ -212,7 +211,6 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 		Parallel:          r.Budget.ParallelGroups,
 		TempDir:           r.Budget.TempDir,
 		ClaimOnlyCommits:  p.ClaimScope == "commit",
-		LockingDisabled:   claim.Mode(r.Config.Claim.Mode) == claim.ModeNone,
 		Distributed:       op.isDistributed(),
 		RequestsPerSecond: r.Budget.RequestsPerSecond,
 		DryRun:            t.DryRun,

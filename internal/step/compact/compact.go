@@ -32,7 +32,6 @@ type Options struct {
 	Cold     *snapshot.Cold // manifests that the plan may skip; may be nil
 
 	ClaimOnlyCommits bool // rewrite files without the claim
-	LockingDisabled  bool // the claim excludes no writer, so a long rewrite delays nobody
 	Distributed      bool // other processes rewrite the groups
 
 	TimeLeft          func() time.Duration // in which the next round should end; may be nil
@@ -40,11 +39,6 @@ type Options struct {
 
 	DryRun        bool
 	ManifestsOnly bool // a dry run reads no footers, so its plan may include files that a real run would skip
-}
-
-// blocksWriters reports whether other writers wait while files are rewritten.
-func (o Options) blocksWriters() bool {
-	return !o.ClaimOnlyCommits && !o.LockingDisabled && !o.Distributed
 }
 
 // Rewriter merges groups of data files into larger files and checks their row counts. It does not

@@ -127,8 +127,9 @@ func TestCompact_FailedGroupsDoNotUseRounds(t *testing.T) {
 	size := tabletest.LargestFileSize(t, f.CreateWithFiles(24))
 	f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter { return &failingRewriter{r, 2} }
 	f.Commit.MaxHold, f.Commit.MaxRounds = time.Minute, 1
+	oneGroupAtATime := func(o *compact.Options) { o.TimeLeft = func() time.Duration { return 0 } }
 
-	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}, func(o *compact.Options) { o.RequestsPerSecond = 1 }))
+	rep, err := f.Apply(steptest.Tuned(maintenance.CompactOptions{TargetFileSize: 4 * size, MaxGroupBytes: 7 * size, MinInputFiles: 2}, oneGroupAtATime))
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Len(t, rep.Failed, 2)
 	require.Equal(t, 1, f.Catalog.Commits)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"compactor/internal/gc"
 	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/planner"
 )
@@ -18,10 +19,17 @@ const (
 )
 
 const (
-	// If no writer waits, commits only save progress. Rounds then last commitIntervalFactor times as
-	// long as MaxHold, up to maxCommitInterval.
+	// A round yields to waiting writers, so commits only save progress. Rounds last commitIntervalFactor
+	// times as long as MaxHold, up to maxCommitInterval.
 	commitIntervalFactor = 20
 	maxCommitInterval    = time.Hour
+
+	// maxRoundDuration has a margin, because a round that outlasts MinOrphanAge cannot commit.
+	maxRoundDuration = gc.MinOrphanAge / 2
+
+	// contentionDivisor shortens the rounds once other writers have invalidated a quarter of a round's groups.
+	// One busy partition among many costs less than the cores that short rounds leave idle.
+	contentionDivisor = 4
 
 	// rewriteTimeDivisor reserves a quarter of a round for the rewrite. If planning and committing take
 	// more than the rest, smaller rounds would not be much shorter, but there would be many more.
@@ -47,27 +55,28 @@ func (w *workload) add(groups ...planner.Group) {
 	}
 }
 
-// pacer sizes rounds to fit MaxHold or the commit interval, and the time that is left.
+// pacer sizes rounds to fit the commit interval and the time that is left.
 type pacer struct {
 	opts    Options
 	maxHold time.Duration
 
 	last        workload // the latest committed round
 	lastSeconds float64  // its duration; 0 before the first commit
+	contended   bool     // see contentionDivisor
 }
 
 func newPacer(o Options, maxHold time.Duration) pacer { return pacer{opts: o, maxHold: maxHold} }
 
 // observe records a finished round. total is its duration, which includes rewriteTime.
-func (p *pacer) observe(groups []planner.Group, rewriteTime, total time.Duration) {
+func (p *pacer) observe(groups []planner.Group, invalidated int, rewriteTime, total time.Duration) {
+	p.contended = p.contended || contentionDivisor*invalidated >= len(groups)
 	p.last = workload{}
 	p.last.add(groups...)
 	p.lastSeconds = min(total, rewriteTimeDivisor*rewriteTime).Seconds()
 }
 
-// roundSize returns how many leading groups the next round should rewrite: as many as fit, and at
-// least one. contended means that other writers have invalidated work, which short rounds make less likely.
-func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
+// roundSize returns how many leading groups the next round should rewrite: as many as fit, and at least one.
+func (p *pacer) roundSize(groups []planner.Group) int {
 	o := p.opts
 	if o.Distributed {
 		groups = groups[:min(len(groups), MaxRoundTasks)]
@@ -76,11 +85,12 @@ func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 		return len(groups)
 	}
 
-	limit, interval := math.Inf(1), math.Inf(1)
+	limit, interval := maxRoundDuration.Seconds(), math.Inf(1)
 	switch {
 	case p.maxHold == 0:
-	case o.blocksWriters() || contended:
-		limit = p.maxHold.Seconds()
+	case p.contended:
+		// A short round meets fewer changes, and none from writers that wait for its claim.
+		limit = min(limit, p.maxHold.Seconds())
 	default:
 		interval = min(commitIntervalFactor*p.maxHold.Seconds(), maxCommitInterval.Seconds())
 	}
@@ -89,13 +99,25 @@ func (p *pacer) roundSize(groups []planner.Group, contended bool) int {
 	}
 
 	n := max(1, p.fitInTime(groups, limit, interval))
-	if !o.blocksWriters() {
-		n = max(n, o.Parallel) // A shorter round would only leave cores idle.
+	if o.Distributed {
+		// Each worker has its own cores and bandwidth, so a round with idle workers would be no shorter.
+		if n = max(n, o.Parallel); n < len(groups) {
+			n -= n % max(1, o.Parallel)
+		}
+		return min(n, len(groups))
 	}
-	if o.Distributed && n < len(groups) {
-		n -= n % max(1, o.Parallel) // Most workers would wait for the remainder.
+
+	// Keeping the cores busy matters more than the interval, but less than the limit.
+	concurrent := groups[:min(len(groups), p.usefulConcurrency())]
+	return max(n, p.fitInTime(concurrent, limit, math.Inf(1)))
+}
+
+// usefulConcurrency returns how many groups it takes to use all cores or all of the bandwidth.
+func (p *pacer) usefulConcurrency() int {
+	if bandwidth := p.opts.Sort.BytesPerSecond; bandwidth > 0 {
+		return min(p.opts.Parallel, int(bandwidth/assumedBytesPerSecond)+1)
 	}
-	return min(n, len(groups))
+	return p.opts.Parallel
 }
 
 // fitInTime returns how many leading groups fit into both limit and interval, which are in seconds.
@@ -139,7 +161,7 @@ func estimateRounds(groups []planner.Group, p pacer) int {
 	p.opts.TimeLeft = nil
 	rounds := 0
 	for ; len(groups) > 0; rounds++ {
-		n := p.roundSize(groups, false)
+		n := p.roundSize(groups)
 		p.last = workload{}
 		p.last.add(groups[:n]...)
 		p.lastSeconds = p.assumedSeconds(p.last)

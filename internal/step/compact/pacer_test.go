@@ -8,8 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/snapshot"
-	"compactor/internal/iceberg/sortorder"
-	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 )
 
@@ -19,7 +17,6 @@ func uniformGroups(groups, filesPerGroup int, fileSize int64) []planner.Group {
 
 func TestPacer_SimulatedRounds(t *testing.T) {
 	const hold, ms = 15 * time.Second, time.Millisecond
-	claimed, noClaim := Options{}, Options{LockingDisabled: true}
 	small, huge, large := uniformGroups(300, 5, 1<<10), uniformGroups(5000, 20, 1<<10), uniformGroups(30, 2, 100<<20)
 	minuteLeft := func() time.Duration { return time.Minute }
 
@@ -32,33 +29,33 @@ func TestPacer_SimulatedRounds(t *testing.T) {
 		maxRounds         int
 		longest           time.Duration
 	}{
-		"tiny files":             {opts: claimed, groups: small, perFile: 5 * ms, overhead: time.Second, maxRounds: 2, longest: hold},
-		"100,000 files":          {opts: claimed, groups: huge, perFile: 2 * ms, overhead: time.Second, maxRounds: 18, longest: hold},
-		"slow store":             {opts: claimed, groups: small, perFile: 30 * ms, maxRounds: 4, longest: hold},
-		"tiny after large files": {opts: claimed, groups: slices.Concat(large, small), perFile: 20 * ms, maxRounds: 15, longest: hold},
-		"large after tiny files": {opts: claimed, groups: slices.Concat(small, large), perFile: ms, maxRounds: 15, longest: hold},
-		"slow commits":           {opts: claimed, groups: huge, perFile: ms, overhead: hold, maxRounds: 30, longest: hold + hold/4},
-		"rate limit":             {opts: Options{RequestsPerSecond: 10}, groups: small, perFile: 100 * ms, maxRounds: 12, longest: hold},
+		"tiny files":             {contended: true, groups: small, perFile: 5 * ms, overhead: time.Second, maxRounds: 2, longest: hold},
+		"100,000 files":          {contended: true, groups: huge, perFile: 2 * ms, overhead: time.Second, maxRounds: 18, longest: hold},
+		"slow store":             {contended: true, groups: small, perFile: 30 * ms, maxRounds: 4, longest: hold},
+		"tiny after large files": {contended: true, groups: slices.Concat(large, small), perFile: 20 * ms, maxRounds: 15, longest: hold},
+		"large after tiny files": {contended: true, groups: slices.Concat(small, large), perFile: ms, maxRounds: 15, longest: hold},
+		"slow commits":           {contended: true, groups: huge, perFile: ms, overhead: hold, maxRounds: 30, longest: hold + hold/4},
+		"rate limit":             {opts: Options{RequestsPerSecond: 10}, contended: true, groups: small, perFile: 100 * ms, maxRounds: 12, longest: hold},
 		"no hold limit":          {noHoldLimit: true, groups: huge, perFile: ms, maxRounds: 1, longest: time.Hour},
-		"no claim, small job":    {opts: noClaim, groups: slices.Concat(small, large), perFile: 5 * ms, maxRounds: 1, longest: 5 * time.Minute},
-		"no claim, large job":    {opts: noClaim, groups: huge, perFile: 4 * ms, maxRounds: 2, longest: 5 * time.Minute},
-		"no claim, contended":    {opts: noClaim, groups: small, perFile: 30 * ms, contended: true, maxRounds: 4, longest: hold},
-		"little time left":       {opts: Options{LockingDisabled: true, TimeLeft: minuteLeft}, noHoldLimit: true, groups: huge, perFile: 4 * ms, maxRounds: 8, longest: time.Minute},
+		"small job":              {groups: slices.Concat(small, large), perFile: 5 * ms, maxRounds: 1, longest: 5 * time.Minute},
+		"large job":              {groups: huge, perFile: 4 * ms, maxRounds: 2, longest: 5 * time.Minute},
+		"little time left":       {opts: Options{TimeLeft: minuteLeft}, noHoldLimit: true, groups: huge, perFile: 4 * ms, maxRounds: 8, longest: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, rounds := newPacer(c.opts, hold), 0
+			p.contended = c.contended
 			if c.noHoldLimit {
 				p.maxHold = 0
 			}
 			for groups := c.groups; len(groups) > 0; rounds++ {
-				n := p.roundSize(groups, c.contended)
+				n := p.roundSize(groups)
 				var rewrite time.Duration
 				for _, g := range groups[:n] {
 					rewrite += time.Duration(len(g.Files))*c.perFile + time.Duration(g.Bytes)*10 // 100 MB/s
 				}
 
 				require.LessOrEqual(t, rewrite+c.overhead, c.longest)
-				p.observe(groups[:n], rewrite, rewrite+c.overhead)
+				p.observe(groups[:n], 0, rewrite, rewrite+c.overhead)
 				groups = groups[n:]
 			}
 			require.LessOrEqual(t, rounds, c.maxRounds)
@@ -72,22 +69,42 @@ func TestPacer_EstimatesRounds(t *testing.T) {
 
 	p := newPacer(Options{}, 15*time.Second)
 	require.Equal(t, 1, estimateRounds(groups, p))
-	p.opts.Sort.BytesPerSecond = 200 << 10
+	p.opts.Sort.BytesPerSecond = 10 << 10
 	require.Equal(t, 3, estimateRounds(groups, p), "the bandwidth is limited")
 }
 
-func sortedGroup(bytes int64) planner.Group {
-	return planner.Group{Bytes: bytes, Sorting: sortorder.Sorting{Order: rowsort.Order{Keys: make([]rowsort.Key, 1)}}}
-}
+func TestPacer_UsesAllCoresWithinLimits(t *testing.T) {
+	left := func(d time.Duration) func() time.Duration { return func() time.Duration { return d } }
+	bandwidth := func(bytes int64) SortLimits { return SortLimits{BytesPerSecond: bytes} }
+	groups := uniformGroups(200, 1024, 1<<20)
 
-func TestPacer_UsesAllCoresUnlessWritersWait(t *testing.T) {
-	for want, o := range map[int]Options{
-		1: {Parallel: 4},
-		3: {Parallel: 3, ClaimOnlyCommits: true},
-		6: {Parallel: 8, LockingDisabled: true},
+	for name, c := range map[string]struct {
+		opts        Options
+		last        time.Duration // of a round of 64 groups
+		invalidated int
+		want        int
+	}{
+		"first round":             {want: 64},
+		"slow groups":             {last: time.Hour, want: 64},
+		"distant deadline":        {opts: Options{TimeLeft: left(time.Hour)}, last: 10 * time.Minute, want: 64},
+		"near deadline":           {opts: Options{TimeLeft: left(time.Minute)}, last: 10 * time.Minute, want: 6},
+		"past deadline":           {opts: Options{TimeLeft: left(-time.Minute)}, want: 1},
+		"ample bandwidth":         {opts: Options{Sort: bandwidth(4 << 30)}, want: 64},
+		"low bandwidth":           {opts: Options{Sort: bandwidth(1 << 20)}, want: 1},
+		"bandwidth and deadline":  {opts: Options{Sort: bandwidth(256 << 20), TimeLeft: left(5 * time.Second)}, want: 1},
+		"rate limit and deadline": {opts: Options{RequestsPerSecond: 10, TimeLeft: left(2 * time.Minute)}, want: 1},
+		"orphan age":              {opts: Options{RequestsPerSecond: 1}, want: 5},
+		"one busy partition":      {last: 4 * time.Minute, invalidated: 1, want: 80},
+		"many busy partitions":    {last: 4 * time.Minute, invalidated: 16, want: 4},
 	} {
-		p := newPacer(o, time.Nanosecond)
-		require.Equal(t, want, p.roundSize(slices.Repeat([]planner.Group{sortedGroup(100)}, 6), false))
+		t.Run(name, func(t *testing.T) {
+			c.opts.Parallel = 64
+			p := newPacer(c.opts, 15*time.Second)
+			if c.last > 0 {
+				p.observe(groups[:64], c.invalidated, c.last, c.last)
+			}
+			require.Equal(t, c.want, p.roundSize(groups))
+		})
 	}
 }
 
@@ -95,9 +112,9 @@ func TestPacer_DistributedRounds(t *testing.T) {
 	groups := uniformGroups(100_000, 2, 512<<20)
 	o := Options{Distributed: true, Parallel: 100}
 	unlimited, p := newPacer(o, 0), newPacer(o, 15*time.Second)
-	require.Equal(t, MaxRoundTasks, unlimited.roundSize(groups, false))
-	require.Equal(t, 100, p.roundSize(groups, false), "one group for each worker")
+	require.Equal(t, MaxRoundTasks, unlimited.roundSize(groups))
+	require.Equal(t, 100, p.roundSize(groups), "one group for each worker")
 
-	p.observe(groups[:100], 2*time.Minute, 2*time.Minute)
-	require.Equal(t, 200, p.roundSize(groups, false), "250 groups would fit, but leave half of the workers idle")
+	p.observe(groups[:100], 0, 2*time.Minute, 2*time.Minute)
+	require.Equal(t, 200, p.roundSize(groups), "250 groups would fit, but leave half of the workers idle")
 }

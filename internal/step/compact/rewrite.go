@@ -28,7 +28,6 @@ type rewriteRounds struct {
 	workers    Workers // nil if this process rewrites the groups
 
 	replanned bool // the plan is no longer the one from before the first round
-	contended bool // another writer has invalidated a rewritten group
 
 	invalidated *roundCommit // the last round, until its dropped groups are requeued
 }
@@ -99,7 +98,7 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 
 	for len(c.plan.Groups) > 0 {
-		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups, w.contended)]
+		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups)]
 		if c.committer.IsOvertime() { // The group that was requeued last is the most likely to succeed.
 			groups = c.plan.Groups[len(c.plan.Groups)-1:]
 		}
@@ -190,11 +189,10 @@ func (w *roundCommit) Committed(snapshotID int64) {
 // updatePlan removes the round's groups from the plan, except for the groups that a rebase dropped.
 func (w *roundCommit) updatePlan() {
 	c := w.compaction
-	c.rewrites.pacer.observe(w.groups, w.rewriteTime, w.round.Elapsed())
+	c.rewrites.pacer.observe(w.groups, len(w.dropped), w.rewriteTime, w.round.Elapsed())
 	c.plan = w.plan
 	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(w.groups), w.wasDropped))
 	if len(w.dropped) > 0 {
-		c.rewrites.contended = true
 		c.rewrites.invalidated = w
 	}
 }

@@ -17,11 +17,10 @@ func TestSortLimits_TightestApplies(t *testing.T) {
 		flag  string
 	}{
 		"held claim":   {Options{}, 100 << 30, "--max-file-group-size"},
-		"no claim":     {Options{LockingDisabled: true}, 100 << 30, "--max-file-group-size"},
 		"commit scope": {Options{ClaimOnlyCommits: true}, 100 << 30, "--max-file-group-size"},
 		"small disk":   {Options{Sort: SortLimits{SpillBytes: 70}}, 70, "--temp-dir"},
-		"time budget":  {Options{LockingDisabled: true, Sort: SortLimits{MaxDuration: time.Minute, BytesPerSecond: 100}}, 3000, "--max-duration"},
-		"throttled":    {Options{LockingDisabled: true, Parallel: 4, Sort: SortLimits{BytesPerSecond: 100}}, 25 * 12 * 3600, "--bandwidth"},
+		"time budget":  {Options{Sort: SortLimits{MaxDuration: time.Minute, BytesPerSecond: 100}}, 3000, "--max-duration"},
+		"throttled":    {Options{Parallel: 4, Sort: SortLimits{BytesPerSecond: 100}}, 25 * 12 * 3600, "--bandwidth"},
 		"shards":       {Options{Distributed: true, Sort: SortLimits{SpillBytes: 70, IsWorker: true}}, 70, "--temp-dir"},
 		"workers":      {Options{Distributed: true, Sort: SortLimits{SpillBytes: 70}}, 8 << 30, "--max-hold 0"},
 	} {
