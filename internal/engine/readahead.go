@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"runtime"
 	"slices"
 
 	"github.com/apache/iceberg-go/table"
@@ -19,7 +20,7 @@ import (
 const (
 	cacheMemoryDivisor  = 8
 	uploadMemoryDivisor = 32
-	// singlePassCacheBytes is the cache size per concurrent group if data files are read only once.
+	// singlePassCacheBytes is the cache size per core or concurrent group if data files are read only once.
 	singlePassCacheBytes = 32 << 20
 )
 
@@ -46,7 +47,7 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 		return r.rereads(g) || rankSample(g) != nil
 	}
 	if !slices.ContainsFunc(groups, readsTwice) {
-		o.Bytes = min(o.Bytes, int64(o.Readers+1)*singlePassCacheBytes)
+		o.Bytes = min(o.Bytes, int64(max(o.Readers, runtime.GOMAXPROCS(0))+1)*singlePassCacheBytes)
 	}
 	return tableio.NewCache(ctx, tbl.FS, sequences, o)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -180,6 +181,32 @@ func TestReadAhead_OverlapsRequestsOfGroups(t *testing.T) {
 		assert.Empty(t, planned.Skipped)
 		storage.assertOpenedOnce(t, 5*groups)
 	})
+}
+
+// mediumFile claims a size that the cache of one core cannot read ahead.
+type mediumFile struct{ iceberg.DataFile }
+
+func (mediumFile) FileSizeBytes() int64 { return 8 << 20 }
+
+func TestReadAhead_LoneGroupUsesCacheOfAllCores(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
+	e, storage := newRemoteFixture(t, 1)
+	groups := e.plan(planner.Options{}).Groups
+	files := groups[0].Files
+	for i, f := range files {
+		files[i].Data = mediumFile{f.Data}
+	}
+
+	for memory, want := range map[int64]int{8 << 30: len(files), 256 << 20: 1} {
+		clear(storage.opened)
+		storage.gets = newBarrier(int64(want))
+		cache := New(Options{Memory: memory, Parallel: 1}).newRewriteCache(t.Context(), e.Load(), groups)
+		first, err := cache.Open(t.Context(), files[0].Data.FilePath(), storage.Open)
+		cache.Stop()
+		require.NoError(t, err)
+		require.NoError(t, first.Close())
+		assert.Len(t, storage.opened, want)
+	}
 }
 
 func TestReadAhead_FetchesDeletesOnce(t *testing.T) {
