@@ -2,6 +2,7 @@ package runner
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"runtime"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/store"
 )
 
 // Budget is the resources of a run. Runner.NewRun gives the first four fields their defaults if they are zero.
@@ -86,6 +88,11 @@ func RequestLimit(memory int64) int { return int(min(parallel.Requests, memory/r
 
 // ReservedMemory returns the part of the budget that is unavailable to the rewriter.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
+
+// ShareUploads returns a context in which the file groups of one table share the upload buffers of ReservedMemory.
+func (b *Budget) ShareUploads(ctx context.Context) context.Context {
+	return store.WithSharedUploads(ctx, b.ParallelGroups)
+}
 
 // totalFor returns the budget from which Divide gives perTable bytes to each concurrent table.
 func (b *Budget) totalFor(perTable int64) int64 {

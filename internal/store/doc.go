@@ -18,7 +18,7 @@
 // # Writes
 //
 // An object of up to PartSize bytes is buffered and sent in one PUT. A larger object uses a multipart
-// upload with at most Concurrency parts in flight. Only a successful Close makes an object visible.
+// upload whose parts in flight PartSlots limits. Only a successful Close makes an object visible.
 // A failed write, Abort and context cancellation all abort the upload. If the request that publishes
 // the object is already in flight, Close briefly waits for its outcome, so that the object does not
 // appear after the caller has cleaned up. A local file is written under a temporary name, synced to

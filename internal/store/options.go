@@ -76,9 +76,6 @@ type Options struct {
 	// PartSize is the size of a part of a multipart upload and the largest object sent as one PUT,
 	// in bytes. The minimum is 5 MiB; 0 means 8 MiB. An object can have at most 10,000 parts.
 	PartSize int64
-	// Concurrency is how many parts one writer has in flight; 0 means 3. A writer holds at most
-	// Concurrency+1 parts in memory.
-	Concurrency int
 	// MaxRequests limits the requests in flight to all object stores; 0 means parallel.Requests. The
 	// limit drops while an object store throttles requests. Local files are exempt.
 	MaxRequests int
@@ -121,7 +118,6 @@ const MinBytesPerSecond = 1 << 20
 const (
 	defaultSmallObject  = 8 << 20
 	defaultPartSize     = 8 << 20
-	defaultConcurrency  = 3
 	defaultAttempts     = 6
 	defaultStallTimeout = time.Minute
 )
@@ -130,7 +126,6 @@ const (
 func (o Options) WithDefaults() Options {
 	o.SmallObject = cmp.Or(o.SmallObject, defaultSmallObject)
 	o.PartSize = cmp.Or(o.PartSize, defaultPartSize)
-	o.Concurrency = cmp.Or(o.Concurrency, defaultConcurrency)
 	o.S3.MaxAttempts = cmp.Or(o.S3.MaxAttempts, defaultAttempts)
 	o.S3.StallTimeout = cmp.Or(o.S3.StallTimeout, defaultStallTimeout)
 

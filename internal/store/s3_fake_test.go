@@ -1,14 +1,18 @@
 package store_test
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
@@ -141,40 +145,85 @@ func TestS3Read_WithoutRangeSupport(t *testing.T) {
 	require.NoError(t, file.Close())
 }
 
-func TestS3Write_LimitsPartsInFlight(t *testing.T) {
-	const part = store.MinPartSize
-	inFlight, maxInFlight := make(chan int, 1), 0
-	inFlight <- 0
-	f := newFakeS3(t, store.Options{PartSize: part, Concurrency: 2}, func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case r.Method == http.MethodPost && r.URL.Query().Has("uploads"):
-			_, _ = w.Write([]byte(`<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>`))
-		case r.Method == http.MethodPost:
-			_, _ = w.Write([]byte(`<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>`))
-		case r.Method == http.MethodPut:
-			n := <-inFlight + 1
-			maxInFlight = max(maxInFlight, n)
-			inFlight <- n
-			buf := make([]byte, 64<<10)
-			for {
-				if _, err := r.Body.Read(buf); err != nil {
-					break
-				}
-			}
-			n = <-inFlight - 1
-			w.Header().Set("ETag", "e")
-			inFlight <- n
-		}
-	})
+// overlap holds requests until want of them are in flight, and records the most that ever were.
+type overlap struct {
+	want int
+	full chan struct{}
 
-	w, err := f.CreateWriter("s3://b/k")
-	require.NoError(t, err)
-	buf := make([]byte, part)
-	for range 12 {
-		_, err := w.Write(buf)
-		require.NoError(t, err)
+	mu            sync.Mutex
+	current, peak int
+}
+
+func (o *overlap) hold(r *http.Request) {
+	o.add(1)
+	defer o.add(-1)
+	_, _ = io.Copy(io.Discard, r.Body)
+	select {
+	case <-o.full:
+	case <-r.Context().Done():
 	}
-	require.NoError(t, w.Close())
+}
 
-	require.LessOrEqual(t, maxInFlight, 2)
+func (o *overlap) add(n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.current += n
+	if o.current == o.want && o.peak < o.want {
+		close(o.full)
+	}
+	o.peak = max(o.peak, o.current)
+}
+
+func TestS3Write_LimitsPartsInFlight(t *testing.T) {
+	for name, c := range map[string]struct{ sharedBy, writers, parts, want int }{
+		"not shared":              {writers: 1, parts: 6, want: 3},
+		"other writers are idle":  {sharedBy: 2, writers: 1, parts: 9, want: 6},
+		"more writers than slots": {sharedBy: 1, writers: 4, parts: 2, want: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			parts := overlap{want: c.want, full: make(chan struct{})}
+			f := newFakeS3(t, store.Options{PartSize: store.MinPartSize}, func(w http.ResponseWriter, r *http.Request) {
+				switch {
+				case r.Method == http.MethodPost && r.URL.Query().Has("uploads"):
+					_, _ = w.Write([]byte(`<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>`))
+				case r.Method == http.MethodPost:
+					_, _ = w.Write([]byte(`<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>`))
+				case r.Method == http.MethodPut:
+					parts.hold(r)
+					w.Header().Set("ETag", "e")
+				}
+			})
+			if c.sharedBy > 0 {
+				f = f.WithContext(store.WithSharedUploads(t.Context(), c.sharedBy))
+			}
+
+			data := make([]byte, c.parts*store.MinPartSize)
+			var writers errgroup.Group
+			for i := range c.writers {
+				writers.Go(func() error { return f.WriteFile("s3://b/"+strconv.Itoa(i), data) })
+			}
+			require.NoError(t, writers.Wait())
+			require.Equal(t, c.want, parts.peak)
+		})
+	}
+}
+
+func TestS3Read_LargeReadUsesSeveralConnections(t *testing.T) {
+	data := bytes.Repeat([]byte("0123456"), 3*mib)
+	ranges := overlap{want: 3, full: make(chan struct{})}
+	f := newFakeS3(t, store.Options{SmallObject: mib}, func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.Header.Get("Range"), "bytes=0-") {
+			ranges.hold(r)
+		}
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(data))
+	})
+	file, err := f.Open("s3://b/k")
+	require.NoError(t, err)
+
+	got := make([]byte, 2*len(data))
+	n, err := file.ReadAt(got, 5)
+	require.ErrorIs(t, err, io.EOF)
+	require.True(t, bytes.Equal(data[5:], got[:n]))
+	require.Equal(t, ranges.want, ranges.peak)
+	require.NoError(t, file.Close())
 }

@@ -140,6 +140,7 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 
 	o, endProgress := op.options(t)
 	defer endProgress()
+	ctx = t.Runner.Budget.ShareUploads(ctx)
 
 	switch {
 	case t.DryRun || !op.isDistributed():

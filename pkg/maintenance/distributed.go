@@ -102,6 +102,7 @@ func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResul
 		return errNoDryRun
 	}
 	r.Budget.Divide(1, r.Log)
+	ctx = r.Budget.ShareUploads(ctx)
 
 	// Consecutive tasks that were planned from the same metadata file run as one batch.
 	for len(tasks) > 0 {

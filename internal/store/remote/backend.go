@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
@@ -29,6 +30,8 @@ type Backend struct {
 	client Client
 	opts   store.Options
 	copies copySupport
+
+	partBuffers sync.Pool // of *[]byte
 }
 
 // New returns a Backend for options that have their defaults.

@@ -11,13 +11,15 @@ import (
 
 	icebergio "github.com/apache/iceberg-go/io"
 
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 )
 
 const (
 	tailSize   = 512 << 10 // a Parquet footer with room for a few hundred columns
 	readAhead  = 1 << 20
-	maxWindows = 4 // lets readers of different columns each keep a read-ahead window
+	rangeSize  = 8 << 20 // of one request of a large read
+	maxWindows = 4       // lets readers of different columns each keep a read-ahead window
 )
 
 // block is a cached range of an object.
@@ -163,8 +165,7 @@ func (f *file) readCached(p []byte, off int64) int {
 func (f *file) readRemote(p []byte, off int64) (int, error) {
 	tailOff := max(f.info.size-tailSize, f.headEnd)
 	if off < tailOff && len(p) >= readAhead {
-		got, _, err := f.backend.fetch(f.ctx, f.loc, byteRange{off: off, dst: p}, f.info.etag)
-		return len(got), err
+		return f.readDirect(p, off)
 	}
 
 	f.fetchMu.Lock()
@@ -190,6 +191,23 @@ func (f *file) readRemote(p []byte, off int64) (int, error) {
 	}
 	f.cacheBlock(blk, off >= tailOff)
 	return copy(p, blk.data[off-blk.off:]), nil
+}
+
+// readDirect fetches bytes at off into p. An object store limits each connection, so a large read uses several.
+func (f *file) readDirect(p []byte, off int64) (int, error) {
+	p = p[:min(int64(len(p)), f.info.size-off)]
+	ranges := slices.Collect(slices.Chunk(p, rangeSize))
+	err := parallel.ForEach(f.ctx, parallel.Requests, ranges, func(ctx context.Context, i int, dst []byte) error {
+		got, _, err := f.backend.fetch(ctx, f.loc, byteRange{off: off + int64(i)*rangeSize, dst: dst}, f.info.etag)
+		if err == nil && len(got) < len(dst) {
+			return io.ErrUnexpectedEOF
+		}
+		return err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 func (f *file) cacheBlock(blk block, tail bool) {

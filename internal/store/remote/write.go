@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"compactor/internal/parallel"
 	"compactor/internal/store"
 	"compactor/internal/store/transport"
 )
@@ -18,23 +19,18 @@ func (b *Backend) Create(ctx context.Context, path string) (store.Writer, error)
 	if err != nil {
 		return nil, err
 	}
-	slots := make(chan []byte, b.opts.Concurrency)
-	for range b.opts.Concurrency {
-		slots <- nil
-	}
 	return store.NewWriter(ctx, func(ctx context.Context, fail context.CancelCauseFunc) store.Draft {
-		return &draft{ctx: ctx, fail: fail, backend: b, loc: loc, slots: slots}
+		return &draft{ctx: ctx, fail: fail, backend: b, loc: loc, slots: store.PartSlots(ctx)}
 	}), nil
 }
 
-// draft uploads full parts in the background. The slots channel limits the number of parts in flight
-// and recycles their buffers.
+// draft uploads full parts in the background.
 type draft struct {
 	ctx        context.Context
 	fail       context.CancelCauseFunc
 	backend    *Backend
 	loc        Location
-	slots      chan []byte
+	slots      *parallel.Semaphore
 	publish    transport.PublishRequest
 	inFlight   sync.WaitGroup
 	buf        []byte
@@ -51,6 +47,9 @@ func (w *draft) Write(p []byte) (int, error) {
 	for len(p) > 0 {
 		if err := context.Cause(w.ctx); err != nil {
 			return written, err
+		}
+		if w.buf == nil && w.parts > 0 {
+			w.buf = w.backend.partBuffer()
 		}
 		n := min(len(p), int(w.backend.opts.PartSize)-len(w.buf))
 		w.buf = append(w.buf, p[:n]...)
@@ -69,6 +68,14 @@ func (w *draft) Write(p []byte) (int, error) {
 	return written, nil
 }
 
+// partBuffer returns an empty buffer for a part.
+func (b *Backend) partBuffer() []byte {
+	if used, ok := b.partBuffers.Get().(*[]byte); ok {
+		return (*used)[:0]
+	}
+	return make([]byte, 0, b.opts.PartSize)
+}
+
 // sendPart waits for a slot and then uploads the buffer in the background.
 func (w *draft) sendPart() error {
 	part, err := w.nextPart()
@@ -76,17 +83,15 @@ func (w *draft) sendPart() error {
 		return err
 	}
 
-	var spare []byte
-	select {
-	case spare = <-w.slots:
-	case <-w.ctx.Done():
-		return context.Cause(w.ctx)
+	if err := w.slots.Acquire(w.ctx, 1); err != nil {
+		return err
 	}
 
 	body := w.buf
-	w.buf = spare[:0]
+	w.buf = nil
 	w.inFlight.Go(func() {
-		defer func() { w.slots <- body }()
+		defer w.slots.Release(1)
+		defer w.backend.partBuffers.Put(&body)
 		if err := TranslateError(w.upload.PutPart(w.ctx, part, body)); err != nil {
 			w.fail(err)
 		}
