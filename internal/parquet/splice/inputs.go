@@ -145,26 +145,44 @@ func maxDecodedBytes(o column.Options) int64 {
 // Decode calls visit for consecutive batches of the file's rows, with a vector for each column of the
 // output. The vectors are valid only during the call. It loads one row group at a time.
 func (f *File) Decode(ctx context.Context, output *schema.Schema, o column.Options, visit func(rows int, vectors []*column.Vector) error) error {
-	vectors := make([]*column.Vector, len(output.Columns()))
-	for i, c := range output.Columns() {
-		vectors[i] = column.NewVector(c.Descriptor)
-	}
+	return f.DecodeIn(ctx, nil, output, o, func(_ int64, rows int, vectors []*column.Vector) error { return visit(rows, vectors) })
+}
 
-	for _, rg := range f.RowGroups() {
-		rg, err := rg.Load()
+// DecodeIn is like Decode, but each row group is a task of pool, so calls of visit may be concurrent. first is the
+// position of a batch in the file.
+func (f *File) DecodeIn(
+	ctx context.Context, pool *parallel.Pool, output *schema.Schema, o column.Options, visit func(first int64, rows int, vectors []*column.Vector) error,
+) error {
+	var free parquet.FreeList[[]*column.Vector]
+	rowGroups := f.RowGroups()
+	return pool.Run(ctx, len(rowGroups), func(ctx context.Context, i int, task *parallel.Task) error {
+		task.Reserve(rowGroups[i].LoadBytes() + min(rowGroups[i].decodedBytes(), decodedBatchBytes))
+		rg, err := rowGroups[i].Load()
 		if err != nil {
 			return err
 		}
+		pages, err := rg.decodingBytes(ctx, &Options{Column: o})
+		if err != nil {
+			return err
+		}
+		task.Reserve(2 * pages) // A vector may hold a copy.
+
+		vectors, _ := free.Take()
+		for _, c := range output.Columns()[len(vectors):] {
+			vectors = append(vectors, column.NewVector(c.Descriptor))
+		}
+		defer free.Put(vectors)
+
 		for part := range rg.batches() {
 			if err = cmp.Or(part.decode(output, o, vectors), context.Cause(ctx)); err == nil {
-				err = visit(int(part.Rows()), vectors)
+				err = visit(part.firstRow+part.selection.From, int(part.Rows()), vectors)
 			}
 			if err != nil {
 				return err
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // decode replaces the contents of vectors with the rows.
