@@ -238,7 +238,7 @@ linters:
           # It verifies what package parquet writes, so it must not share that code.
           files: ["**/internal/parquet/audit/**", "!$test"]
           list-mode: lax
-          allow: [compactor/internal/scalar]
+          allow: [compactor/internal/parallel, compactor/internal/scalar]
           deny: *module
         base:
           files: ["**/internal/{avrofile,backoff,demo,outcome,parallel,redact,report/progress,scalar,spark,tablename,textfmt,version}/**", "!$test"]

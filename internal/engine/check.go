@@ -75,12 +75,13 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		return err
 	}
 
-	err = parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
+	worker := r.forGroups(len(results))
+	err = parallel.ForEach(ctx, worker.opts.Parallel, results, func(ctx context.Context, i int, _ Result) error {
 		res := &results[i]
 		if res.Err != nil {
 			return nil
 		}
-		deleted, err := r.checkRowCount(ctx, a, res)
+		deleted, err := worker.checkRowCount(ctx, a, res)
 		if err != nil {
 			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
 		}
@@ -96,7 +97,7 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		if !r.opts.Verify {
 			return nil
 		}
-		return r.verifyGroup(ctx, a, *res, deleted)
+		return worker.verifyGroup(ctx, a, *res, deleted)
 	})
 	if err != nil || r.opts.Verify {
 		return err
@@ -106,12 +107,13 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 	if err != nil {
 		return fmt.Errorf("read the metrics of the inputs: %w", err)
 	}
-	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, i int, res Result) error {
+	worker = r.forGroups(len(slices.DeleteFunc(slices.Clone(suspicious), func(is bool) bool { return !is })))
+	return parallel.ForEach(ctx, worker.opts.Parallel, results, func(ctx context.Context, i int, res Result) error {
 		if !suspicious[i] {
 			return nil
 		}
 		r.opts.Logger.Info().Str("group", res.Group.ID).Msg("the metrics of the outputs differ from those of the inputs; verifying the group")
-		return r.verifyGroup(ctx, a, res, nil)
+		return worker.verifyGroup(ctx, a, res, nil)
 	})
 }
 

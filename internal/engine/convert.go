@@ -67,8 +67,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 	partitions := splitByPartition(matching)
 	out := &Conversion{version: tbl.Metadata().Version()}
 
-	worker := *r // With fewer partitions than workers, each partition gets more memory.
-	worker.opts.Parallel = max(1, min(r.opts.Parallel, len(partitions)))
+	worker := r.forGroups(len(partitions))
 	cache := worker.newRewriteCache(ctx, tbl, partitions)
 	defer cache.Stop()
 

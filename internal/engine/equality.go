@@ -24,11 +24,13 @@ import (
 )
 
 const (
-	// keyReadConcurrency is the number of files whose keys are read concurrently.
-	keyReadConcurrency = 4
+	// keyShards is the number of maps among which keys are divided, so that workers can add keys concurrently.
+	keyShards = 64
+	// keysPerInsert is the number of keys that a worker collects for a shard before it takes the lock.
+	keysPerInsert = 256
 	// keyBytes is the memory per key in a map, including its growth.
 	keyBytes = 64
-	// keyReadBytes is the memory for reading keys, and minKeyMemory the least for holding them.
+	// keyReadBytes is the least memory for reading keys, and minKeyMemory the least for holding them.
 	keyReadBytes = 32 << 20
 	minKeyMemory = 16 << 20
 )
@@ -54,14 +56,34 @@ func (k *keyReaders) get(ids []int) (*datafile.Reader, error) {
 // equalityKeySet holds the keys of equality deletes that share their columns and their scope, each with the
 // highest sequence number it was deleted at.
 type equalityKeySet struct {
-	ids         []int // sorted field IDs
-	reader      *datafile.Reader
-	columns     *schema.Schema
-	maxSequence map[xxh3.Uint128]int64
-	filter      keyFilter // of maxSequence, once that is complete
-	newest      int64     // highest sequence number
+	ids     []int // sorted field IDs
+	reader  *datafile.Reader
+	columns *schema.Schema
+	shards  [keyShards]keyShard
+	newest  int64 // highest sequence number
 	// nullLevels has an element per column. Bit n is set if a key is null at definition level n.
 	nullLevels []uint64
+}
+
+// keyShard holds some of the keys of a set.
+type keyShard struct {
+	mu          sync.Mutex
+	maxSequence map[xxh3.Uint128]int64
+	filter      keyFilter // of maxSequence, once that is complete
+}
+
+// shardOf uses bits on which neither the filter nor, in effect, the pass depends.
+func shardOf(key xxh3.Uint128) uint64 { return key.Lo >> 56 % keyShards }
+
+func (s *keyShard) add(keys []xxh3.Uint128, sequence int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.maxSequence == nil {
+		s.maxSequence = make(map[xxh3.Uint128]int64)
+	}
+	for _, key := range keys {
+		s.maxSequence[key] = max(s.maxSequence[key], sequence)
+	}
 }
 
 // keyFilter is a Bloom filter with 16 bits per key. It rules out 99% of the other keys, each of which would
@@ -93,21 +115,18 @@ func (f keyFilter) mayContain(key xxh3.Uint128) bool {
 // equalityChecker repeats the work in every Check. The two must share neither matching nor decoding.
 type equalityMatcher struct {
 	readers keyReaders
-	mu      sync.Mutex
+	pool    *parallel.Pool
+	mu      sync.Mutex                   // guards the sets, except for their shards
 	sets    map[string][]*equalityKeySet // by scope: a partition, or the whole table
 	// Keys that do not fit in memory are partitioned by hash and processed in several passes.
 	pass, passes uint64
 }
 
-// withKeyMemory calls match with the number of bytes that it may use for the keys of the files' deletes.
-func (r *Rewriter) withKeyMemory(ctx context.Context, files []snapshot.File, match func(keyMemory int64) error) error {
+// withKeyMemory calls match with the number of bytes that it may use for the keys of the files' deletes, and
+// the pool that reads keys.
+func (r *Rewriter) withKeyMemory(ctx context.Context, files []snapshot.File, match func(keyMemory int64, pool *parallel.Pool) error) error {
 	keyMemory := max(minKeyMemory, min(keyBytes*countKeys(snapshot.EqualityDeletes(files)), r.groupShare()/2))
-	_, release, err := r.reserve(ctx, keyMemory+keyReadBytes)
-	if err != nil {
-		return err
-	}
-	defer release()
-	return match(keyMemory)
+	return r.withScanPool(ctx, keyMemory, keyReadBytes, func(pool *parallel.Pool) error { return match(keyMemory, pool) })
 }
 
 // countKeys returns the rows of delete files. It cannot overflow, whatever the manifests claim.
@@ -132,8 +151,10 @@ func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, g p
 		return nil, err
 	}
 
-	m := &equalityMatcher{readers: keyReaders{tbl: src.Table, storage: storage}}
-	return dropped, r.withKeyMemory(ctx, g.Files, func(keyMemory int64) error { return m.apply(ctx, g.Files, keyMemory, dropped) })
+	return dropped, r.withKeyMemory(ctx, g.Files, func(keyMemory int64, pool *parallel.Pool) error {
+		m := &equalityMatcher{readers: keyReaders{tbl: src.Table, storage: storage}, pool: pool}
+		return m.apply(ctx, g.Files, keyMemory, dropped)
+	})
 }
 
 // apply marks the rows that equality deletes remove from files. It makes as many passes as keyMemory requires.
@@ -141,17 +162,23 @@ func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyM
 	deletes := snapshot.EqualityDeletes(files)
 	for m.passes = uint64(max(1, divideRoundingUp(keyBytes*countKeys(deletes), keyMemory))); m.pass < m.passes; m.pass++ {
 		m.sets = make(map[string][]*equalityKeySet)
-		err := parallel.ForEach(ctx, keyReadConcurrency, deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return m.load(ctx, d) })
+		err := parallel.ForEach(ctx, m.pool.Workers(), deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return m.load(ctx, d) })
 		if err != nil {
 			return err
 		}
-		for _, sets := range m.sets {
-			for _, set := range sets {
-				set.filter = newKeyFilter(set.maxSequence)
+		err = m.pool.Run(ctx, keyShards, func(_ context.Context, i int, _ *parallel.Task) error {
+			for _, sets := range m.sets {
+				for _, set := range sets {
+					set.shards[i].filter = newKeyFilter(set.shards[i].maxSequence)
+				}
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 
-		err = parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
+		err = parallel.ForEach(ctx, m.pool.Workers(), files, func(ctx context.Context, _ int, f snapshot.File) error {
 			return m.markDeleted(ctx, f, deleted[f.Data.FilePath()])
 		})
 		if err != nil {
@@ -173,7 +200,7 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 			if err := datafile.CheckStoresKeys(file); err != nil {
 				return err
 			}
-			return file.Decode(ctx, set.columns, set.reader.Options, func(rows int, keys []*column.Vector) error {
+			return file.DecodeIn(ctx, m.pool, set.columns, set.reader.Options, func(_ int64, rows int, keys []*column.Vector) error {
 				m.addKeys(set, d.Sequence, rows, keys)
 				return nil
 			})
@@ -186,17 +213,32 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 }
 
 func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {
+	var pending [keyShards][]xxh3.Uint128
+	nullLevels := make([]uint64, len(keys))
+	hash := newKeyHasher(set.columns, keys)
+	for row := range rows {
+		key := hash(row)
+		if !m.inPass(key) {
+			continue
+		}
+		shard := shardOf(key)
+		if pending[shard] = append(pending[shard], key); len(pending[shard]) == keysPerInsert {
+			set.shards[shard].add(pending[shard], sequence)
+			pending[shard] = pending[shard][:0]
+		}
+		for i := range keys {
+			nullLevels[i] |= set.nullLevel(keys, i, row)
+		}
+	}
+	for shard, rest := range pending {
+		set.shards[shard].add(rest, sequence)
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	set.newest = max(set.newest, sequence)
-	hash := newKeyHasher(set.columns, keys)
-	for row := range rows {
-		if key := hash(row); m.inPass(key) {
-			set.maxSequence[key] = max(set.maxSequence[key], sequence)
-			for i := range keys {
-				set.nullLevels[i] |= set.nullLevel(keys, i, row)
-			}
-		}
+	for i, levels := range nullLevels {
+		set.nullLevels[i] |= levels
 	}
 }
 
@@ -205,7 +247,7 @@ func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int,
 func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) xxh3.Uint128 {
 	const isNull, isNaN, isValue = 0, 1, 2
 	leaves := columns.Columns()
-	var encoded []byte
+	encoded := make([]byte, 0, 128) // A smaller buffer could share a cache line with that of another worker.
 	return func(row int) xxh3.Uint128 {
 		encoded = encoded[:0]
 		for i, key := range keys {
@@ -257,7 +299,7 @@ func (m *equalityMatcher) keySetFor(scope string, ids []int) (_ *equalityKeySet,
 		}
 	}
 
-	s := &equalityKeySet{ids: ids, maxSequence: make(map[xxh3.Uint128]int64), nullLevels: make([]uint64, len(ids))}
+	s := &equalityKeySet{ids: ids, nullLevels: make([]uint64, len(ids))}
 	if s.reader, err = m.readers.get(ids); err != nil {
 		return nil, err
 	}
@@ -270,30 +312,43 @@ func (m *equalityMatcher) keySetFor(scope string, ids []int) (_ *equalityKeySet,
 
 // markDeleted reads the key of every row of f, and adds the rows matched by a later delete to deleted.
 func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, deleted *deletefile.Bitmap) error {
+	var mu sync.Mutex // guards deleted
 	for _, set := range slices.Concat(m.sets[""], m.sets[f.Entry.Scope()]) {
 		if set.newest <= f.SequenceNumber {
 			continue
 		}
 
-		var first int64
-		err := set.reader.Decode(ctx, f.Data, func(rows int, keys []*column.Vector) error {
-			hash := newKeyHasher(set.columns, keys)
-			for row := range rows {
-				if key := hash(row); set.filter.mayContain(key) && set.maxSequence[key] > f.SequenceNumber {
+		err := set.reader.Open(f.Data, func(file *splice.File) error {
+			return file.DecodeIn(ctx, m.pool, set.columns, set.reader.Options, func(first int64, rows int, keys []*column.Vector) error {
+				matches, err := set.match(f.SequenceNumber, rows, keys)
+				mu.Lock()
+				defer mu.Unlock()
+				for _, row := range matches {
 					deleted.Add(first + int64(row))
-					if err := set.checkNulls(keys, row); err != nil {
-						return err
-					}
 				}
-			}
-			first += int64(rows)
-			return nil
+				return err
+			})
 		})
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// match returns the rows of a batch that were deleted after a sequence number.
+func (s *equalityKeySet) match(sequence int64, rows int, keys []*column.Vector) (matches []int32, _ error) {
+	hash := newKeyHasher(s.columns, keys)
+	for row := range rows {
+		key := hash(row)
+		if shard := &s.shards[shardOf(key)]; shard.filter.mayContain(key) && shard.maxSequence[key] > sequence {
+			if err := s.checkNulls(keys, row); err != nil {
+				return nil, err
+			}
+			matches = append(matches, int32(row))
+		}
+	}
+	return matches, nil
 }
 
 // hasEqualityDeletes reports whether equality deletes apply to a group.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"sync"
 
 	"compactor/internal/engine/datafile"
 	"compactor/internal/iceberg/deletefile"
@@ -33,7 +34,8 @@ func (r *Rewriter) auditDeletedRows(ctx context.Context, a auditor, files []snap
 	}
 
 	if len(snapshot.EqualityDeletes(files)) > 0 {
-		err := r.withKeyMemory(ctx, files, func(keyMemory int64) error {
+		err := r.withKeyMemory(ctx, files, func(keyMemory int64, pool *parallel.Pool) error {
+			a.opts.Pool = pool
 			return equalityChecker{auditor: a, keyMemory: keyMemory, deleted: deleted}.applyAll(ctx, files)
 		})
 		if err != nil {
@@ -76,40 +78,26 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 	if c.opts.Schema, err = datafile.KeySchema(c.tbl, ids); err != nil {
 		return err
 	}
-	forEachKey := func(ctx context.Context, f snapshot.File, visit func(pos int64, key audit.Key)) error {
-		return c.open(f, func(file *audit.File, e audit.Entry) error { return file.Keys(ctx, e, ids, visit) })
-	}
 
 	passes := uint64(1 + keys*keyBytes/(c.keyMemory+1))
 	for pass := range passes {
-		deletedAt := make(map[audit.Key]int64, uint64(keys)/passes)
-		for _, d := range deletes {
-			err := forEachKey(ctx, snapshot.File{Data: d.File}, func(_ int64, key audit.Key) {
-				if key[0]%passes == pass {
-					deletedAt[key] = d.Sequence
-				}
-			})
-			if err != nil {
-				return err
-			}
+		index := &checkedKeys{pass: pass, passes: passes}
+		for i := range index.shards {
+			index.shards[i].deletedAt = make(map[audit.Key]int64, uint64(keys)/passes/keyShards)
+		}
+		if err := c.load(ctx, deletes, ids, index); err != nil {
+			return err
 		}
 
-		// A bit set fits in the CPU's cache, and spares most rows the lookup in the map.
-		candidates := make([]uint8, 1<<bits.Len(uint(len(deletedAt))))
-		mask := uint64(len(candidates) - 1)
-		for key := range deletedAt {
-			candidates[key[1]/8&mask] |= 1 << (key[1] % 8)
-		}
-
-		err := parallel.ForEach(ctx, keyReadConcurrency, files, func(ctx context.Context, _ int, f snapshot.File) error {
+		err := parallel.ForEach(ctx, c.opts.Pool.Workers(), files, func(ctx context.Context, _ int, f snapshot.File) error {
+			var mu sync.Mutex
 			rows := c.deleted[f.Data.FilePath()]
-			oldestApplied := f.Applied.Equality[0].Sequence
-			return forEachKey(ctx, f, func(pos int64, key audit.Key) {
-				if candidates[key[1]/8&mask]&(1<<(key[1]%8)) == 0 {
-					return
-				}
-				if sequence, found := deletedAt[key]; found && sequence >= oldestApplied {
-					rows.Add(pos)
+			return c.readKeys(ctx, f, ids, func(first int64, keys []audit.Key) {
+				found := index.find(keys, f.Applied.Equality[0].Sequence)
+				mu.Lock()
+				defer mu.Unlock()
+				for _, i := range found {
+					rows.Add(first + int64(i))
 				}
 			})
 		})
@@ -118,4 +106,81 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 		}
 	}
 	return nil
+}
+
+func (c equalityChecker) readKeys(ctx context.Context, f snapshot.File, ids []int, visit func(first int64, keys []audit.Key)) error {
+	return c.open(f, func(file *audit.File, e audit.Entry) error { return file.Keys(ctx, e, ids, visit) })
+}
+
+// load fills index with the keys of deletes.
+func (c equalityChecker) load(ctx context.Context, deletes []*snapshot.Entry, ids []int, index *checkedKeys) error {
+	err := parallel.ForEach(ctx, c.opts.Pool.Workers(), deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error {
+		return c.readKeys(ctx, snapshot.File{Data: d.File}, ids, func(_ int64, keys []audit.Key) { index.add(keys, d.Sequence) })
+	})
+	if err != nil {
+		return err
+	}
+
+	return c.opts.Pool.Run(ctx, keyShards, func(_ context.Context, i int, _ *parallel.Task) error {
+		s := &index.shards[i]
+		s.candidates = make([]uint8, 2<<bits.Len(uint(len(s.deletedAt))))
+		for key := range s.deletedAt {
+			at, bit := s.candidate(key)
+			*at |= bit
+		}
+		return nil
+	})
+}
+
+// checkedKeys holds the deleted keys of one pass of an equalityChecker.
+type checkedKeys struct {
+	pass, passes uint64
+	shards       [keyShards]checkedShard
+}
+
+type checkedShard struct {
+	mu        sync.Mutex
+	deletedAt map[audit.Key]int64 // the highest sequence number
+	// candidates is a bit set that fits in the CPU's cache, and spares most rows the lookup in the map.
+	candidates []uint8
+}
+
+func (s *checkedShard) candidate(key audit.Key) (at *uint8, bit uint8) {
+	n := key[1] / keyShards
+	return &s.candidates[n/8&uint64(len(s.candidates)-1)], 1 << (n % 8)
+}
+
+// add is safe for concurrent use.
+func (k *checkedKeys) add(keys []audit.Key, sequence int64) {
+	byShard := make([][]int32, keyShards)
+	for i, key := range keys {
+		if shard := key[1] % keyShards; key[0]%k.passes == k.pass {
+			byShard[shard] = append(byShard[shard], int32(i))
+		}
+	}
+
+	// Workers start at different shards, so that they do not queue behind each other.
+	for n := range uint64(keyShards) {
+		shard := (keys[0][1] + n) % keyShards
+		s := &k.shards[shard]
+		s.mu.Lock()
+		for _, i := range byShard[shard] {
+			s.deletedAt[keys[i]] = max(s.deletedAt[keys[i]], sequence)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// find returns the indexes of the keys that were deleted at or after a sequence number.
+func (k *checkedKeys) find(keys []audit.Key, oldestApplied int64) (found []int32) {
+	for i, key := range keys {
+		s := &k.shards[key[1]%keyShards]
+		if at, bit := s.candidate(key); *at&bit == 0 {
+			continue
+		}
+		if sequence, isDeleted := s.deletedAt[key]; isDeleted && sequence >= oldestApplied {
+			found = append(found, int32(i))
+		}
+	}
+	return found
 }

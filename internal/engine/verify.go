@@ -77,11 +77,12 @@ func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Resul
 		return err
 	}
 
-	return parallel.ForEach(ctx, r.opts.Parallel, results, func(ctx context.Context, _ int, res Result) error {
+	worker := r.forGroups(len(results))
+	return parallel.ForEach(ctx, worker.opts.Parallel, results, func(ctx context.Context, _ int, res Result) error {
 		if res.Err != nil {
 			return nil
 		}
-		return r.verifyGroup(ctx, a, res, nil)
+		return worker.verifyGroup(ctx, a, res, nil)
 	})
 }
 
@@ -101,13 +102,16 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 		a.opts.Schema = iceberg.SchemaWithRowLineage(a.opts.Schema)
 	}
 
-	// Each side holds one column chunk, which is at most a row group.
-	_, release, err := r.reserve(ctx, largestRowGroup(res.Group)+max(defaultMaxRowGroupBytes, maxRowGroupBytes(a.tbl.Properties(), res.Group.Target())))
-	if err != nil {
-		return err
-	}
-	defer release()
+	// Each side needs one column chunk, which is at most a row group.
+	least := largestRowGroup(res.Group) + max(defaultMaxRowGroupBytes, maxRowGroupBytes(a.tbl.Properties(), res.Group.Target()))
+	return r.withScanPool(ctx, 0, least, func(pool *parallel.Pool) error {
+		a.opts.Pool = pool
+		return a.compareSides(ctx, res, deleted)
+	})
+}
 
+// compareSides reads the inputs and the outputs concurrently.
+func (a auditor) compareSides(ctx context.Context, res Result, deleted map[string]*deletefile.Bitmap) error {
 	before := audit.Checksum{Ordered: res.ordered}
 	after := audit.Checksum{Ordered: res.ordered}
 	sides, sidesCtx := errgroup.WithContext(ctx)
@@ -129,18 +133,32 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 }
 
 func (a auditor) sumInputs(ctx context.Context, g planner.Group, deleted map[string]*deletefile.Bitmap, sum *audit.Checksum) error {
-	for _, f := range g.Files {
-		err := a.open(f, func(file *audit.File, e audit.Entry) error {
+	err := a.sumFiles(ctx, g.Files, deleted, sum, func(ctx context.Context, file *audit.File, e audit.Entry, part *audit.Checksum) error {
+		return file.AddRows(ctx, e, part)
+	})
+	if err != nil {
+		return fmt.Errorf("data file %w", err)
+	}
+	return nil
+}
+
+// sumFiles calls add for several files at once, and appends their checksums to sum in the order of the files.
+func (a auditor) sumFiles(
+	ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap, sum *audit.Checksum,
+	add func(context.Context, *audit.File, audit.Entry, *audit.Checksum) error,
+) error {
+	parts := make([]audit.Checksum, len(files))
+	err := parallel.ForEach(ctx, a.opts.Pool.Workers(), files, func(ctx context.Context, i int, f snapshot.File) error {
+		parts[i].Ordered = sum.Ordered
+		return a.open(f, func(file *audit.File, e audit.Entry) error {
 			if rows := deleted[f.Data.FilePath()]; rows.Count > 0 {
 				e.IsDeleted = rows.Contains
 			}
-			return file.AddRows(ctx, e, sum)
+			return add(ctx, file, e, &parts[i])
 		})
-		if err != nil {
-			return fmt.Errorf("data file %w", err)
-		}
-	}
-	return nil
+	})
+	*sum = sum.Concat(parts...)
+	return err
 }
 
 // checkOutputs compares the outputs with their metadata, and adds their rows to sum.
@@ -164,16 +182,12 @@ func (a auditor) checkOutputs(ctx context.Context, res Result, sum *audit.Checks
 		sortKeys = append(sortKeys, audit.SortKey{FieldID: k.FieldID, Transform: k.Transform, Descending: k.Descending, NullsFirst: k.NullsFirst})
 	}
 
-	for _, f := range outputs {
-		err := a.open(f, func(file *audit.File, e audit.Entry) error {
-			if e.SortKeys = sortKeys; deleted[f.Data.FilePath()].Count > 0 {
-				e.IsDeleted = deleted[f.Data.FilePath()].Contains
-			}
-			return checkOutput(ctx, file, e, sum)
-		})
-		if err != nil {
-			return fmt.Errorf("output %w", err)
-		}
+	err = a.sumFiles(ctx, outputs, deleted, sum, func(ctx context.Context, file *audit.File, e audit.Entry, part *audit.Checksum) error {
+		e.SortKeys = sortKeys
+		return checkOutput(ctx, file, e, part)
+	})
+	if err != nil {
+		return fmt.Errorf("output %w", err)
 	}
 	return nil
 }

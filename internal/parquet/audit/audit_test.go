@@ -134,7 +134,7 @@ func TestKeys_EquateOnlyNaNs(t *testing.T) {
 	b.Field(0).(*array.Float64Builder).AppendValues([]float64{0, math.Copysign(0, -1), math.NaN(), math.Float64frombits(0xfff8 << 48)}, nil)
 
 	var keys []Key
-	require.NoError(t, fileOf(t, sc, plainCell, b.NewRecordBatch()).Keys(t.Context(), Entry{}, []int{1}, func(_ int64, k Key) { keys = append(keys, k) }))
+	require.NoError(t, fileOf(t, sc, plainCell, b.NewRecordBatch()).Keys(t.Context(), Entry{}, []int{1}, func(_ int64, k []Key) { keys = append(keys, k...) }))
 	assert.Equal(t, keys[:3], slices.Compact(slices.Clone(keys)))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/apache/iceberg-go"
 )
@@ -67,12 +68,13 @@ type Report struct {
 
 // fileCheck holds the state of File.Check.
 type fileCheck struct {
-	file       *File
-	entry      Entry
-	report     Report
-	columns    []columnCheck // by leaf
-	variants   []projection
-	summarizer summarizer
+	file     *File
+	entry    Entry
+	report   Report
+	columns  []columnCheck // by leaf
+	variants []projection
+
+	mu sync.Mutex // guards the mismatches and the summaries while row groups are checked
 }
 
 // columnCheck holds what is known about a leaf, across row groups.
@@ -94,13 +96,12 @@ func (f *File) Check(ctx context.Context, e Entry, sum *Checksum) (_ Report, err
 	}
 	c.resolveFields()
 
-	var hasher *rowHasher
 	if sum != nil {
-		if hasher, err = f.newChecksumHasher(e, sum); err != nil {
-			return Report{}, err
-		}
+		err = f.addRows(ctx, e, sum, c)
+	} else {
+		err = f.scan(ctx, nil, c)
 	}
-	if err := f.scan(ctx, hasher, c); err != nil {
+	if err != nil {
 		return Report{}, err
 	}
 	if err := c.checkOrders(ctx); err != nil {
@@ -120,41 +121,39 @@ func (f *File) scan(ctx context.Context, hasher *rowHasher, check *fileCheck) er
 		leaves = slices.DeleteFunc(slices.Clone(leaves), func(leaf *node) bool { return !hasher.needs(leaf) })
 	}
 
-	for i := range f.footer.RowGroups {
-		g := &f.footer.RowGroups[i]
-		err := f.prefetchChunks(g, leaves)
-		if err == nil {
-			err = f.scanRowGroup(ctx, g, leaves, hasher, check)
-		}
-		if err != nil {
-			return fmt.Errorf("row group %d: %w", i, err)
-		}
-	}
-	return nil
+	return f.forEachRowGroup(ctx, func(ctx context.Context, f *File, group int) error {
+		return f.scanRowGroup(ctx, group, leaves, hasher, check)
+	})
 }
 
-func (f *File) scanRowGroup(ctx context.Context, g *rowGroup, leaves []*node, hasher *rowHasher, check *fileCheck) error {
-	release, err := hasher.startRowGroup(g)
+func (f *File) scanRowGroup(ctx context.Context, group int, leaves []*node, hasher *rowHasher, check *fileCheck) error {
+	hasher, release, err := hasher.forRowGroup(f, group)
 	if err != nil {
 		return err
 	}
 	defer release()
 
-	for _, leaf := range leaves {
-		if check == nil {
-			err = f.forEachPage(ctx, g, leaf, func(p *page) { hasher.addPage(leaf, p) })
-		} else {
-			err = check.checkChunk(ctx, g, leaf, hasher)
-		}
-		if err != nil {
+	g := &f.footer.RowGroups[group]
+	for _, run := range g.prefetchRuns(leaves) {
+		if err := f.prefetchChunks(g, run); err != nil {
 			return err
 		}
+		for _, leaf := range run {
+			if check == nil {
+				err = f.forEachPage(ctx, g, leaf, func(p *page) { hasher.addPage(leaf, p) })
+			} else {
+				err = check.checkChunk(ctx, f, g, leaf, hasher)
+			}
+			if err != nil {
+				return err
+			}
+		}
 	}
-	return hasher.finishRowGroup(ctx, g)
+	return hasher.finishRowGroup(ctx, f, group)
 }
 
-func (c *fileCheck) checkChunk(ctx context.Context, g *rowGroup, leaf *node, hasher *rowHasher) error {
-	chunk, err := c.file.newChunkCheck(g, leaf, func(structure string) {
+func (c *fileCheck) checkChunk(ctx context.Context, f *File, g *rowGroup, leaf *node, hasher *rowHasher) error {
+	chunk, err := f.newChunkCheck(g, leaf, func(structure string) {
 		c.add(Mismatch{Subject: Index, Detail: fmt.Sprintf("%s of column %s", structure, leaf.path), HidesRows: true})
 	})
 	if err != nil {
@@ -162,15 +161,16 @@ func (c *fileCheck) checkChunk(ctx context.Context, g *rowGroup, leaf *node, has
 	}
 
 	column := &c.columns[leaf.leaf]
-	err = c.file.forEachPage(ctx, g, leaf, func(p *page) {
-		chunk.addPage(p, c.summarizer.summarize(leaf.kind, p), c.summarizer.used)
+	var z summarizer
+	err = f.forEachPage(ctx, g, leaf, func(p *page) {
+		chunk.addPage(p, z.summarize(leaf.kind, p), z.used)
 		if !p.hasValidHeader(leaf) {
 			c.add(Mismatch{Subject: Format, Detail: "page header in column " + leaf.path})
 		}
 		for _, partition := range column.partitions {
-			partition.addValues(leaf, p.values, c.summarizer.used)
+			partition.addValues(leaf, p.values, z.used)
 		}
-		if e := column.envelope; e != nil && slices.ContainsFunc(c.summarizer.used, func(i int32) bool { return e.excludes(p.values.plain(int(i))) }) {
+		if e := column.envelope; e != nil && slices.ContainsFunc(z.used, func(i int32) bool { return e.excludes(p.values.plain(int(i))) }) {
 			c.add(Mismatch{Subject: Index, Detail: "bounds for column " + e.name, HidesRows: true})
 		}
 		hasher.addPage(leaf, p)
@@ -180,12 +180,16 @@ func (c *fileCheck) checkChunk(ctx context.Context, g *rowGroup, leaf *node, has
 	}
 
 	chunk.finish()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	column.summary.add(leaf.kind, chunk.summary)
 	return nil
 }
 
 // add records a mismatch, unless another row group or page has shown it already.
 func (c *fileCheck) add(m Mismatch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !slices.Contains(c.report.Mismatches, m) {
 		c.report.Mismatches = append(c.report.Mismatches, m)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/apache/iceberg-go"
 
@@ -134,7 +135,7 @@ type partitionValue struct {
 
 	source   iceberg.Type
 	value    any // normalized
-	violated bool
+	violated atomic.Bool
 }
 
 // partitionValues returns the partition values that derive from a field.
@@ -153,8 +154,9 @@ func (e Entry) partitionValues(source iceberg.NestedField) (out []*partitionValu
 // addValues checks the values at the given positions. If the transform preserves order, the minimum and
 // the maximum suffice.
 func (p *partitionValue) addValues(leaf *node, v *values, positions []int32) {
-	if !p.violated && !p.Transform.PreservesOrder() {
-		p.violated = slices.ContainsFunc(positions, func(i int32) bool { return !p.admits(leaf.normalize(v.at(leaf.kind, int(i)), p.source)) })
+	isStray := func(i int32) bool { return !p.admits(leaf.normalize(v.at(leaf.kind, int(i)), p.source)) }
+	if !p.violated.Load() && !p.Transform.PreservesOrder() && slices.ContainsFunc(positions, isStray) {
+		p.violated.Store(true)
 	}
 }
 
@@ -163,7 +165,7 @@ func (p *partitionValue) admitsColumn(c *Column) bool {
 	strayNulls := c.Nulls > 0 && p.value != nil
 	strayNaNs := c.NaNs > 0 && !math.IsNaN(number)
 	strayValues := c.Min != nil && (!p.admits(c.Min) || !p.admits(c.Max))
-	return !p.violated && !strayNulls && !strayNaNs && !strayValues
+	return !p.violated.Load() && !strayNulls && !strayNaNs && !strayValues
 }
 
 // admits reports whether a normalized, non-null value of the source column belongs to the partition.

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/parallel"
 )
 
 const (
@@ -33,6 +36,9 @@ type Options struct {
 	// ReserveRows before state is allocated for each row of a row group. Hashing a variant holds the
 	// reservations for all of its columns at once. Nil means no limit.
 	ReserveChunk, ReservePages, ReserveRows Reserve
+	// Pool, if not nil, decodes several row groups at once, and is charged for the same memory. The Reserve functions
+	// must then not wait.
+	Pool *parallel.Pool
 }
 
 // File is an open Parquet file. It is not safe for concurrent use.
@@ -43,6 +49,7 @@ type File struct {
 
 	footer    footer
 	footerAt  int64
+	firstRows []int64 // position of each row group
 	root      *node
 	leaves    []*node
 	hasOwnIDs bool
@@ -73,6 +80,9 @@ func Open(src io.ReaderAt, size int64, o Options) (_ *File, err error) {
 	for i, g := range f.footer.RowGroups {
 		if len(g.Columns) != len(f.leaves) {
 			return nil, corruptf("row group %d does not match the schema", i)
+		}
+		if g.Rows > 0 {
+			f.firstRows = append(f.firstRows, rows)
 		}
 		if rows += g.Rows; g.Rows < 0 || rows < 0 {
 			return nil, corruptf("row group %d has the invalid row count %d", i, g.Rows)
@@ -171,6 +181,36 @@ func (f *File) prefetch(into *extent, from, to int64) error {
 	return err
 }
 
+// forEachRowGroup calls do with the index of each row group, and a copy of f through which to read it.
+func (f *File) forEachRowGroup(ctx context.Context, do func(ctx context.Context, f *File, group int) error) error {
+	return f.opts.Pool.Run(ctx, len(f.footer.RowGroups), func(ctx context.Context, i int, task *parallel.Task) (err error) {
+		defer recoverAsCorrupt(&err)
+		own := *f
+		own.opts.ReserveChunk = f.opts.ReserveChunk.charging(task)
+		own.opts.ReservePages = f.opts.ReservePages.charging(task)
+		own.opts.ReserveRows = f.opts.ReserveRows.charging(task)
+		if err := do(ctx, &own, i); err != nil {
+			return fmt.Errorf("row group %d: %w", i, err)
+		}
+		return nil
+	})
+}
+
+// prefetchRuns divides leaves into runs whose chunks are small enough to be read together. The read-ahead of an
+// object store cannot follow many row groups at once.
+func (g *rowGroup) prefetchRuns(leaves []*node) (runs [][]*node) {
+	var size int64
+	for i, leaf := range leaves {
+		chunk := g.Columns[leaf.leaf].Meta.Size
+		if size += chunk; i == 0 || size > maxPrefetchBytes {
+			runs = append(runs, nil)
+			size = chunk
+		}
+		runs[len(runs)-1] = append(runs[len(runs)-1], leaf)
+	}
+	return runs
+}
+
 // prefetchChunks reads the chunks of the given leaves together if they are small and mostly adjacent.
 func (f *File) prefetchChunks(g *rowGroup, leaves []*node) error {
 	from := f.size
@@ -208,4 +248,19 @@ func (r Reserve) reserve(bytes int64) (release func(), err error) {
 		return func() {}, nil
 	}
 	return r(bytes)
+}
+
+// charging returns a Reserve that also reserves the memory for a task.
+func (r Reserve) charging(task *parallel.Task) Reserve {
+	return func(bytes int64) (func(), error) {
+		release, err := r.reserve(bytes)
+		if err != nil {
+			return nil, err
+		}
+		task.Reserve(bytes)
+		return func() {
+			task.Release(bytes)
+			release()
+		}, nil
+	}
 }

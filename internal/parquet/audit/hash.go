@@ -23,25 +23,24 @@ const golden = 0x9e3779b97f4a7c15
 // columnHasher adds the hash of one field to each row.
 type columnHasher struct {
 	projection
+	*lane // shared with the other columns, which are hashed one after another
 
-	lane  int
-	salt  uint64 // differs for each field and lane
-	isKey bool
+	laneIndex int
+	salt      uint64 // differs for each field and lane
+	isKey     bool
 	// nulls has the hash of an entry without a stored value, by definition level.
 	nulls []uint64
 	// inherit, if not nil, replaces the null of a row lineage column.
 	inherit func(pos int64) int64
 
-	rows       []uint64
 	firstRow   int64
-	row        int    // the last that has received an entry
-	state      uint64 // of that row's entries so far
-	hashes     []uint64
+	row        int     // the last that has received an entry
+	state      uint64  // of that row's entries so far
 	dictionary *values // whose hashes are in hashes, or nil
 }
 
 func newColumnHasher(p projection, e Entry, lane int, isKey bool) (*columnHasher, error) {
-	c := &columnHasher{projection: p, lane: lane, isKey: isKey, salt: mix(uint64(2*p.field.ID+lane+1) * golden)}
+	c := &columnHasher{projection: p, laneIndex: lane, isKey: isKey, salt: mix(uint64(2*p.field.ID+lane+1) * golden)}
 	if p.stored != nil && p.stored.isLeaf() && !p.stored.isReadableAs(p.field.Type) {
 		return nil, unsupportedf("column %s is not stored as %s", p.field.Name, p.field.Type)
 	}
@@ -95,11 +94,13 @@ func (p *projection) fillValue(e Entry) (any, error) {
 	return scalar.Normalize(fill), nil
 }
 
-func (c *columnHasher) startChunk(rows []uint64, firstRow int64) {
-	c.rows = rows
-	c.firstRow = firstRow
-	c.row = -1
-	c.dictionary = nil
+// forChunk returns a copy of c for the row group that starts at firstRow.
+func (c *columnHasher) forChunk(l *lane, firstRow int64) *columnHasher {
+	out := *c
+	out.lane = l
+	out.firstRow = firstRow
+	out.row = -1
+	return &out
 }
 
 // add adds the hash of the next entry. Within a row, the order of the entries matters.

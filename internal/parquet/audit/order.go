@@ -25,29 +25,35 @@ type orderKey struct {
 
 // checkOrders checks the order that the entry promises for the file, and the footer for each row group.
 func (c *fileCheck) checkOrders(ctx context.Context) error {
-	f := c.file
 	promised := c.bindSortKeys()
-	isSorted, err := f.isSorted(ctx, f.footer.RowGroups, promised)
-	if err != nil {
-		return err
-	}
-	if !isSorted {
-		c.add(Mismatch{Subject: SortOrder, Detail: "sort order", HidesRows: true})
-	}
-
 	isSameKey := func(a, b orderKey) bool {
 		return a.leaf == b.leaf && a.descending == b.descending && a.nullsFirst == b.nullsFirst && b.transform == nil
 	}
-	for i := range f.footer.RowGroups {
-		keys := f.sortingColumns(&f.footer.RowGroups[i])
-		if len(keys) <= len(promised) && slices.EqualFunc(keys, promised[:len(keys)], isSameKey) {
-			continue
-		}
-		if isSorted, err = f.isSorted(ctx, f.footer.RowGroups[i:i+1], keys); err != nil {
+
+	orders := make([]rowOrder, len(c.file.footer.RowGroups))
+	err := c.file.forEachRowGroup(ctx, func(ctx context.Context, f *File, i int) (err error) {
+		g := &f.footer.RowGroups[i]
+		if orders[i], err = f.scanOrder(ctx, g, promised); err != nil {
 			return err
 		}
-		if !isSorted {
+
+		keys := f.sortingColumns(g)
+		if len(keys) <= len(promised) && slices.EqualFunc(keys, promised[:len(keys)], isSameKey) {
+			return nil
+		}
+		own, err := f.scanOrder(ctx, g, keys)
+		if own.isMisordered {
 			c.add(Mismatch{Subject: SortOrder, Detail: "sorting columns", HidesRows: true})
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	for i, o := range orders {
+		if o.isMisordered || i > 0 && compareRows(promised, orders[i-1].last, o.first) > 0 {
+			c.add(Mismatch{Subject: SortOrder, Detail: "sort order", HidesRows: true})
 		}
 	}
 	return nil
@@ -87,47 +93,53 @@ func (f *File) sortingColumns(g *rowGroup) (keys []orderKey) {
 	return keys
 }
 
-// isSorted reports whether the rows of consecutive row groups are in order. It reads one key at a time, and
-// compares a row with the previous one only if all earlier keys were equal.
-func (f *File) isSorted(ctx context.Context, groups []rowGroup, keys []orderKey) (bool, error) {
-	if len(keys) == 0 {
-		return true, nil
-	}
+// rowOrder describes the order of a row group's rows.
+type rowOrder struct {
+	isMisordered bool
+	first, last  []keyValue // the keys of those rows
+}
 
-	var rows int64
-	for _, g := range groups {
-		rows += g.Rows
+// scanOrder reads one key at a time, and compares a row with the previous one only if all earlier keys were equal.
+func (f *File) scanOrder(ctx context.Context, g *rowGroup, keys []orderKey) (o rowOrder, err error) {
+	if len(keys) == 0 {
+		return o, nil
 	}
-	release, err := f.opts.ReserveRows.reserve(rows / 8)
+	release, err := f.opts.ReserveRows.reserve(g.Rows / 8)
 	if err != nil {
-		return false, err
+		return o, err
 	}
 	defer release()
 
-	decided := make([]byte, rows/8+1) // bit n is set once row n is known to follow row n-1
+	decided := make([]byte, g.Rows/8+1) // bit n is set once row n is known to follow row n-1
 	decided[0] = 1
 	for _, key := range keys {
 		k := keyScan{orderKey: key, decided: decided}
-		for i := range groups {
-			if err := f.forEachPage(ctx, &groups[i], key.leaf, k.addPage); err != nil {
-				return false, err
-			}
+		if err := f.forEachPage(ctx, g, key.leaf, k.addPage); err != nil {
+			return o, err
 		}
-		if k.isMisordered {
-			return false, nil
+		o.isMisordered = o.isMisordered || k.isMisordered
+		o.first, o.last = append(o.first, k.first), append(o.last, k.previous)
+	}
+	return o, nil
+}
+
+func compareRows(keys []orderKey, a, b []keyValue) int {
+	for i, key := range keys {
+		if order := key.compare(a[i], b[i]); order != 0 {
+			return order
 		}
 	}
-	return true, nil
+	return 0
 }
 
 // keyScan compares consecutive values of one key.
 type keyScan struct {
 	orderKey
 
-	decided      []byte
-	row          int64
-	previous     keyValue
-	isMisordered bool
+	decided         []byte
+	row             int64
+	first, previous keyValue
+	isMisordered    bool
 }
 
 type keyValue struct {
@@ -154,6 +166,10 @@ func (k *keyScan) addPage(p *page) {
 				k.isMisordered = k.isMisordered || order > 0
 			}
 		}
+		if k.row == 0 {
+			k.first = current
+			k.first.value.bytes = slices.Clone(current.value.bytes)
+		}
 		k.previous = current
 		k.row++
 	}
@@ -161,7 +177,7 @@ func (k *keyScan) addPage(p *page) {
 	k.previous.value.bytes = slices.Clone(k.previous.value.bytes) // The page is about to be replaced.
 }
 
-func (k *keyScan) compare(a, b keyValue) int {
+func (k *orderKey) compare(a, b keyValue) int {
 	order := 0
 	switch {
 	case a.isNull && b.isNull:

@@ -2,66 +2,51 @@ package audit
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/apache/iceberg-go"
 )
-
-// Checksum is the sum of one 64-bit hash per row. A hash covers all fields of Options.Schema, and does not
-// depend on how a file stores them. Moving a value to another row changes the sum. The zero value has no rows.
-type Checksum struct {
-	// Ordered includes the number of each row in its hash, so that reordering rows changes the sum too.
-	Ordered bool
-
-	sum  uint64
-	rows int64
-}
-
-// String returns the sum in hexadecimal, with the row count.
-func (c Checksum) String() string { return fmt.Sprintf("%016x over %d rows", c.sum, c.rows) }
 
 // AddRows adds the rows of the file that are not deleted to sum. Floating-point values are distinguished
 // by their bits, and variants are compared regardless of shredding.
 func (f *File) AddRows(ctx context.Context, e Entry, sum *Checksum) (err error) {
 	defer recoverAsCorrupt(&err)
-	hasher, err := f.newChecksumHasher(e, sum)
+	return f.addRows(ctx, e, sum, nil)
+}
+
+func (f *File) addRows(ctx context.Context, e Entry, sum *Checksum, check *fileCheck) error {
+	projections, err := project(f.opts.Schema.Fields(), f.root, "", nil)
 	if err != nil {
 		return err
 	}
-	return f.scan(ctx, hasher, nil)
+
+	parts := make([]Checksum, len(f.footer.RowGroups))
+	h := &rowHasher{lanes: make([]*lane, 1), emit: func(group int, lanes []*lane) {
+		parts[group] = e.sumRows(f.firstRows[group], lanes[0].rows, sum.Ordered)
+	}}
+	if err := h.addFields(f, projections, e, false); err != nil {
+		return err
+	}
+	if err := f.scan(ctx, h, check); err != nil {
+		return err
+	}
+	*sum = sum.Concat(parts...)
+	return nil
 }
 
-func (f *File) newChecksumHasher(e Entry, sum *Checksum) (*rowHasher, error) {
-	projections, err := project(f.opts.Schema.Fields(), f.root, "", nil)
-	if err != nil {
-		return nil, err
-	}
-
-	h := &rowHasher{file: f, lanes: make([][]uint64, 1), columns: make([][]*columnHasher, len(f.leaves))}
-	h.emit = func(first int64) {
-		for i, hash := range h.lanes[0] {
-			if e.IsDeleted != nil && e.IsDeleted(first+int64(i)) {
-				continue
-			}
-			if sum.Ordered {
-				hash ^= mix(uint64(sum.rows))
-			}
-			sum.sum += mix(hash)
-			sum.rows++
-		}
-	}
-	return h, h.addFields(projections, e, false)
-}
+// keysPerBatch is the most keys that Keys passes at once.
+const keysPerBatch = 1 << 14
 
 // Key is a 128-bit hash of the equality key of a row.
 type Key [2]uint64
 
-// Keys calls visit with the position and the key of every row. ids are the fields of the key, which must be
+// Keys calls visit with batches of consecutive keys, and the position of the first. A batch is valid only during
+// the call, and calls are concurrent if Options.Pool is set. ids are the fields of the key, which must be
 // primitive fields of Options.Schema outside lists and maps. As in Iceberg Java, all NaNs are equal. A
 // field of a null struct is null.
-func (f *File) Keys(ctx context.Context, e Entry, ids []int, visit func(pos int64, key Key)) (err error) {
+func (f *File) Keys(ctx context.Context, e Entry, ids []int, visit func(first int64, keys []Key)) (err error) {
 	defer recoverAsCorrupt(&err)
 	var projections []projection
 	for _, field := range f.opts.Schema.Fields() {
@@ -72,13 +57,18 @@ func (f *File) Keys(ctx context.Context, e Entry, ids []int, visit func(pos int6
 		return unsupportedf("the key columns %v cannot be read", ids)
 	}
 
-	h := &rowHasher{file: f, lanes: make([][]uint64, len(Key{})), columns: make([][]*columnHasher, len(f.leaves))}
-	h.emit = func(first int64) {
-		for i := range h.lanes[0] {
-			visit(first+int64(i), Key{h.lanes[0][i], h.lanes[1][i]})
+	h := &rowHasher{lanes: make([]*lane, len(Key{})), emit: func(group int, lanes []*lane) {
+		low, high := lanes[0].rows, lanes[1].rows
+		keys := make([]Key, min(len(low), keysPerBatch))
+		for first := 0; first < len(low); first += len(keys) {
+			keys = keys[:min(len(keys), len(low)-first)]
+			for i := range keys {
+				keys[i] = Key{low[first+i], high[first+i]}
+			}
+			visit(f.firstRows[group]+int64(first), keys)
 		}
-	}
-	if err := h.addFields(projections, e, true); err != nil {
+	}}
+	if err := h.addFields(f, projections, e, true); err != nil {
 		return err
 	}
 	return f.scan(ctx, h, nil)
@@ -87,25 +77,32 @@ func (f *File) Keys(ctx context.Context, e Entry, ids []int, visit func(pos int6
 // rowHasher computes the hashes of the rows of a row group, one column at a time. The hash of a row is the
 // sum of a hash for each of its fields. A nil rowHasher does nothing.
 type rowHasher struct {
-	file  *File
-	lanes [][]uint64 // independent hashes, by row
-	emit  func(firstRow int64)
+	lanes []*lane // the elements are set by forRowGroup
+	emit  func(group int, lanes []*lane)
 
 	columns  [][]*columnHasher // by the leaf that they read
 	absent   []*columnHasher   // of top-level fields that the file lacks
 	variants []*columnHasher
-
-	firstRow int64 // position of the row group in the file
 }
 
-func (h *rowHasher) addFields(projections []projection, e Entry, isKey bool) error {
+// lane holds one of the independent hashes of a row group's rows.
+type lane struct {
+	rows   []uint64
+	hashes []uint64 // of the values of the current page or dictionary
+}
+
+// freeLanes lets row groups reuse the memory for hashes.
+var freeLanes = sync.Pool{New: func() any { return new(lane) }}
+
+func (h *rowHasher) addFields(f *File, projections []projection, e Entry, isKey bool) error {
+	h.columns = make([][]*columnHasher, len(f.leaves))
 	for lane := range h.lanes {
 		for _, p := range projections {
 			c, err := newColumnHasher(p, e, lane, isKey)
 			switch {
 			case err != nil:
 				return err
-			case p.stored == nil && p.parent == h.file.root:
+			case p.stored == nil && p.parent == f.root:
 				h.absent = append(h.absent, c)
 			case p.stored == nil: // Any column of the parent tells where that exists.
 				h.columns[p.parent.leaf] = append(h.columns[p.parent.leaf], c)
@@ -124,25 +121,39 @@ func (h *rowHasher) needs(leaf *node) bool { return len(h.columns[leaf.leaf]) > 
 // maxRowGroupRows keeps the memory for hashes from overflowing an integer.
 const maxRowGroupRows = math.MaxInt32
 
-func (h *rowHasher) startRowGroup(g *rowGroup) (release func(), err error) {
+// forRowGroup returns a copy of h with the state for one row group. Unless it fails, the caller must call release.
+func (h *rowHasher) forRowGroup(f *File, group int) (_ *rowHasher, release func(), err error) {
 	if h == nil {
-		return func() {}, nil
+		return nil, func() {}, nil
 	}
-	if g.Rows > maxRowGroupRows {
-		return nil, unsupportedf("a row group has %d rows", g.Rows)
+	rows := f.footer.RowGroups[group].Rows
+	if rows > maxRowGroupRows {
+		return nil, nil, unsupportedf("a row group has %d rows", rows)
 	}
-	if release, err = h.file.opts.ReserveRows.reserve(8 * g.Rows * int64(len(h.lanes))); err != nil {
-		return nil, err
+	if release, err = f.opts.ReserveRows.reserve(8 * rows * int64(len(h.lanes))); err != nil {
+		return nil, nil, err
 	}
 
-	for i := range h.lanes {
-		h.lanes[i] = resize(h.lanes[i], int(g.Rows))
-		clear(h.lanes[i])
+	out := &rowHasher{emit: h.emit}
+	for range h.lanes {
+		l := freeLanes.Get().(*lane)
+		l.rows = resize(l.rows, int(rows))
+		clear(l.rows)
+		out.lanes = append(out.lanes, l)
 	}
-	for _, c := range slices.Concat(slices.Concat(h.columns...), h.absent, h.variants) {
-		c.startChunk(h.lanes[c.lane], h.firstRow)
+
+	start := func(columns []*columnHasher) (started []*columnHasher) {
+		for _, c := range columns {
+			started = append(started, c.forChunk(out.lanes[c.laneIndex], f.firstRows[group]))
+		}
+		return started
 	}
-	return release, nil
+	for _, columns := range h.columns {
+		out.columns = append(out.columns, start(columns))
+	}
+	out.absent = start(h.absent)
+	out.variants = start(h.variants)
+	return out, release, nil
 }
 
 func (h *rowHasher) addPage(leaf *node, p *page) {
@@ -154,22 +165,29 @@ func (h *rowHasher) addPage(leaf *node, p *page) {
 	}
 }
 
-func (h *rowHasher) finishRowGroup(ctx context.Context, g *rowGroup) error {
+func (h *rowHasher) finishRowGroup(ctx context.Context, f *File, group int) error {
 	if h == nil {
 		return nil
 	}
+	g := &f.footer.RowGroups[group]
 	for _, c := range h.absent {
 		for range g.Rows {
 			c.addNull(0, 0)
 		}
 	}
 	for _, c := range h.variants {
-		if err := h.file.hashVariants(ctx, g, c); err != nil {
+		if err := f.hashVariants(ctx, g, c); err != nil {
 			return c.stored.annotate(err)
 		}
 	}
 
-	h.emit(h.firstRow)
-	h.firstRow += g.Rows
+	h.emit(group, h.lanes)
+
+	const maxRetainedHashes = 2 << 20
+	for _, l := range h.lanes {
+		if cap(l.rows)+cap(l.hashes) <= maxRetainedHashes {
+			freeLanes.Put(l)
+		}
+	}
 	return nil
 }
