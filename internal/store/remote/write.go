@@ -91,10 +91,11 @@ func (w *draft) sendPart() error {
 	w.buf = nil
 	w.inFlight.Go(func() {
 		defer w.slots.Release(1)
-		defer w.backend.partBuffers.Put(&body)
 		if err := TranslateError(w.upload.PutPart(w.ctx, part, body)); err != nil {
 			w.fail(err)
+			return // The HTTP client may still be reading the buffer.
 		}
+		w.backend.partBuffers.Put(&body)
 	})
 	return nil
 }
