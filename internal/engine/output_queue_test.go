@@ -68,7 +68,7 @@ func TestOutputQueue_ContinuesWhileARowGroupIsWritten(t *testing.T) {
 			faults.BeforeRowGroup = func(in []splice.RowGroup) []splice.RowGroup { start(); return in }
 		}
 
-		results := rewriteAndCheck(t, e.Load(), planned, New(Options{Verify: true}).WithFaults(faults))
+		results := rewriteAndCheck(t, e.Load(), planned, New(Options{Memory: 4 << 30, Verify: true}).WithFaults(faults))
 		assert.Len(t, results[0].Outputs[0].SplitOffsets(), 40)
 	})
 }

@@ -108,9 +108,7 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tab
 		return nil, err
 	}
 
-	// With fewer groups than workers, each group gets more memory.
-	worker := *r
-	worker.opts.Parallel = max(1, min(r.opts.Parallel, total))
+	worker := r.forGroups(total)
 	worker.settings = &tableSettings{}
 	worker.unfinished = &atomic.Int64{}
 	worker.unfinished.Store(int64(total))

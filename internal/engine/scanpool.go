@@ -29,10 +29,3 @@ func (r *Rewriter) withScanPool(ctx context.Context, held, least int64, scan fun
 	live -= held
 	return scan(parallel.NewPool(int(max(minScanners, min(cpus+minScanners, live/minScannerBytes))), live/2))
 }
-
-// forGroups returns a copy of r that divides its memory among at most n groups.
-func (r *Rewriter) forGroups(n int) *Rewriter {
-	worker := *r
-	worker.opts.Parallel = max(1, min(r.opts.Parallel, n))
-	return &worker
-}

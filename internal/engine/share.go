@@ -18,6 +18,13 @@ const (
 	maxQueuePercent = 66
 )
 
+// forGroups returns a copy of r that divides its memory among at most n groups.
+func (r *Rewriter) forGroups(n int) *Rewriter {
+	worker := *r
+	worker.opts.Parallel = max(1, min(r.opts.Parallel, n))
+	return &worker
+}
+
 // concurrentGroups returns the number of groups that divide the CPUs and the memory. It falls at the end of a rewrite.
 func (r *Rewriter) concurrentGroups() int {
 	if r.unfinished == nil {

@@ -1,4 +1,4 @@
-// Package parallel runs a function concurrently for the items of a slice.
+// Package parallel runs tasks concurrently, within limits on their number and their memory.
 package parallel
 
 import (
