@@ -231,14 +231,26 @@ func (v *Vector) Take(dst *Vector, rows []uint32) {
 		return
 	}
 
+	slots := 0
 	for _, row := range rows {
-		from, to := v.rowStarts[row], uint32(len(v.slots))
-		if int(row)+1 < len(v.rowStarts) {
-			to = v.rowStarts[row+1]
-		}
+		from, to := v.slotsOf(row)
+		slots += to - from
+	}
+	dst.slots = slices.Grow(dst.slots, slots)
+	dst.rep = slices.Grow(dst.rep, slots)
+	for _, row := range rows {
+		from, to := v.slotsOf(row)
 		dst.slots = append(dst.slots, v.slots[from:to]...)
 		dst.rep = append(dst.rep, v.rep[from:to]...)
 	}
+}
+
+// slotsOf returns the slots [from, to) of a row of a repeated column.
+func (v *Vector) slotsOf(row uint32) (from, to int) {
+	if int(row)+1 == len(v.rowStarts) {
+		return int(v.rowStarts[row]), len(v.slots)
+	}
+	return int(v.rowStarts[row]), int(v.rowStarts[row+1])
 }
 
 // Value returns a row of a non-repeated column in PLAIN encoding, without a length prefix. It
