@@ -146,7 +146,11 @@ func (p *pacer) measuredSeconds(w workload) float64 {
 	if p.lastSeconds == 0 {
 		return math.Inf(1)
 	}
-	return p.lastSeconds * max(float64(w.bytes)/float64(max(1, p.last.bytes)), float64(w.files)/float64(max(1, p.last.files)))
+	seconds := p.lastSeconds * max(float64(w.bytes)/float64(max(1, p.last.bytes)), float64(w.files)/float64(max(1, p.last.files)))
+	if bandwidth := p.opts.Sort.BytesPerSecond; bandwidth > 0 { // A short round can beat the limit, which allows bursts.
+		return max(seconds, float64(w.bytes)/float64(bandwidth))
+	}
+	return seconds
 }
 
 // assumedSeconds estimates the duration of a rewrite that resembles no measured round.

@@ -92,6 +92,7 @@ func TestPacer_UsesAllCoresWithinLimits(t *testing.T) {
 		"ample bandwidth":         {opts: Options{Sort: bandwidth(4 << 30)}, want: 64},
 		"low bandwidth":           {opts: Options{Sort: bandwidth(1 << 20)}, want: 1},
 		"bandwidth and deadline":  {opts: Options{Sort: bandwidth(256 << 20), TimeLeft: left(5 * time.Second)}, want: 1},
+		"burst":                   {opts: Options{Sort: bandwidth(256 << 20), TimeLeft: left(time.Minute)}, last: time.Minute, want: 15},
 		"rate limit and deadline": {opts: Options{RequestsPerSecond: 10, TimeLeft: left(2 * time.Minute)}, want: 1},
 		"orphan age":              {opts: Options{RequestsPerSecond: 1}, want: 5},
 		"one busy partition":      {last: 4 * time.Minute, invalidated: 1, want: 80},
