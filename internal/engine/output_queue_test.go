@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"runtime"
@@ -71,6 +72,28 @@ func TestOutputQueue_ContinuesWhileARowGroupIsWritten(t *testing.T) {
 		results := rewriteAndCheck(t, e.Load(), planned, New(Options{Memory: 4 << 30, Verify: true}).WithFaults(faults))
 		assert.Len(t, results[0].Outputs[0].SplitOffsets(), 40)
 	})
+}
+
+// Sorting breaks up the runs of equal values, so the rows become several times larger than the inputs suggest.
+func TestOutputQueue_KeepsTheTablesRowGroupSize(t *testing.T) {
+	const rows, limit = 40_000, 16 << 10
+	setCPUs(t, 16)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	values := make([]string, rows)
+	for i := range values {
+		values[i] = fmt.Sprintf(`{"id":%d,"s":"%x"}`, i%8*rows+i, sha256.Sum256(fmt.Append(nil, i/8)))
+	}
+	e.AppendJSON(values...)
+	tbl := e.Commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupSizeBytesKey: fmt.Sprint(limit)}))
+	})
+
+	results := rewriteWith(t, tbl, e.plan(planner.Options{SortBy: "id", RewriteAll: true}), Options{})
+	offsets := results[0].Outputs[0].SplitOffsets()
+	require.Greater(t, len(offsets), 10)
+	for i := 2; i < len(offsets); i++ {
+		assert.Less(t, offsets[i]-offsets[i-1], int64(2*limit))
+	}
 }
 
 func TestOutputQueue_FailureLeavesNothingBehind(t *testing.T) {

@@ -298,10 +298,12 @@ func (s *run) write(ctx context.Context) error {
 }
 
 // needsMeasurement reports whether the size of the inputs is a poor basis for several row groups. The table's settings may
-// make them far larger, or a file may have too few of them to make up for an error.
+// make them far larger, sorting may make them miss the table's size, or a file may have too few to make up for an error.
 func (s *run) needsMeasurement() bool {
 	mayExpand := s.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(s.tbl.Properties())
-	return mayExpand || s.group.Outputs > 1 && s.limits.bytes > s.group.Target().Size/4
+	mayMissSize := s.isSorted() && !s.limits.isAuto
+	hasFewPerFile := s.group.Outputs > 1 && s.limits.bytes > s.group.Target().Size/4
+	return mayExpand || mayMissSize || hasFewPerFile
 }
 
 // takePending removes and returns the pending row groups. The caller must release their cost from s.share.inputs.
