@@ -1,9 +1,9 @@
 """Usage: simulate.py CORES COMMAND...
 
-Prints the CPU seconds of a Go program, and an estimate of its wall seconds on a machine with more cores.
+Prints the CPU seconds of a compactor command, and an estimate of its wall seconds on a machine with more cores.
 
-The program runs here with a thread for each of those cores. Threads that wait for a CPU here would all be running
-there, so the CPU time between two samples is spread over the runnable threads. The estimate ignores I/O waits and memory
+GOMAXPROCS gives compactor one thread per simulated core. On the larger machine, every runnable thread would have
+a core, so the CPU time between two samples is spread over the runnable threads. The estimate ignores I/O waits and memory
 bandwidth, and counts spinning as work. It needs an otherwise idle machine.
 """
 import contextlib
