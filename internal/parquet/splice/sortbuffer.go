@@ -2,7 +2,6 @@ package splice
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -193,11 +192,13 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 		b.newKeys = make([]rowsort.Keys, workers)
 	}
 	step := maxBytes / int64(8*workers)
-	err := parallel.ForEach(ctx, workers, b.newKeys, func(_ context.Context, worker int, keys rowsort.Keys) error {
+	parts := parallel.Divide(rows, workers)
+	err := parallel.ForEach(ctx, workers, parts, func(_ context.Context, worker int, r parallel.Range) error {
 		encode := b.keyEncoder(b.order, b.vectors)
+		keys := b.newKeys[worker]
 		keys.Reset()
 		var reported int64
-		for row, end := first+rows*worker/workers, first+rows*(worker+1)/workers; row < end; row++ {
+		for row := first + r.From; row < first+r.To; row++ {
 			keys.Add(encode, row)
 			if added := int64(len(keys.Bytes)) - reported; added > step {
 				if used.Add(added) > maxBytes {
@@ -214,7 +215,7 @@ func (b *sortBuffer) computeKeys(ctx context.Context, maxBytes int64) error {
 	}
 
 	before := len(b.keys.Bytes)
-	b.keys.AddAll(b.newKeys)
+	b.keys.AddAll(b.newKeys[:len(parts)])
 	b.keyBytes = int64((len(b.keys.Bytes) - before) / max(1, rows))
 	return nil
 }
@@ -273,7 +274,9 @@ func (b *sortBuffer) leadingRun(order rowsort.Order, rows []uint32) int {
 // leadingRows returns the leading rows that are expected to fit in maxBytes, but at least one. rowBytes is the size of
 // similar rows, or 0 for the average.
 func (b *sortBuffer) leadingRows(rows []uint32, rowBytes, maxBytes int64) []uint32 {
-	rowBytes = cmp.Or(rowBytes, b.size()/b.rows())
+	if rowBytes == 0 {
+		rowBytes = b.size() / b.rows()
+	}
 	n := int64(len(rows))
 	if n*rowBytes <= maxBytes {
 		return rows
