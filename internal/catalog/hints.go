@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
+	"compactor/internal/store"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
@@ -59,19 +60,6 @@ const (
 	HintTimeout     = "the catalog did not respond in time (catalog.timeout)"
 )
 
-// NetworkHint returns HintUnreachable or HintTimeout if err is such a failure, and otherwise "".
-func NetworkHint(err error) string {
-	_, isLookupError := errors.AsType[*net.DNSError](err)
-	op, isNetworkError := errors.AsType[*net.OpError](err)
-	switch {
-	case isLookupError, isNetworkError && op.Op == "dial":
-		return HintUnreachable
-	case errors.Is(err, context.DeadlineExceeded):
-		return HintTimeout
-	}
-	return ""
-}
-
 // addHint adds advice to err if it is a recognized failure.
 func (c *Catalog) addHint(err error) error {
 	if c.isStorageError(err) {
@@ -83,10 +71,12 @@ func (c *Catalog) addHint(err error) error {
 		}
 	}
 
-	if hint := NetworkHint(err); hint != "" {
-		return WithUnreachableHint(err, hint)
-	}
-	if errors.Is(err, icebergio.ErrIOSchemeNotFound) {
+	switch {
+	case store.CannotConnect(err):
+		return WithUnreachableHint(err, HintUnreachable)
+	case errors.Is(err, context.DeadlineExceeded):
+		return WithUnreachableHint(err, HintTimeout)
+	case errors.Is(err, icebergio.ErrIOSchemeNotFound):
 		return WithHint(err, "HDFS and other Hadoop file systems are not supported: move the table to S3, Azure or Google Cloud Storage, or exclude it")
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"syscall"
 
@@ -53,6 +54,7 @@ type Error struct {
 	Advice     string
 	Err        error
 	NoResponse bool // the object store did not respond; a retry may succeed
+	StoreWide  bool // requests for other objects fail in the same way
 }
 
 // Hint returns the advice for the operator.
@@ -129,29 +131,34 @@ func CannotList(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, ErrListNotSigned) || IsUnsigned(err) || errors.Is(err, ErrListUnsupported)
 }
 
+// CannotConnect reports whether err is a failure to resolve a host or to connect to it.
+func CannotConnect(err error) bool {
+	_, isLookupError := errors.AsType[*net.DNSError](err)
+	op, isNetworkError := errors.AsType[*net.OpError](err)
+	return isLookupError || isNetworkError && op.Op == "dial"
+}
+
 // IsStoreWideError reports whether err affects the whole object store rather than one object. That is the
 // case if it is unreachable or failing, or if the endpoint, bucket, region or credentials are wrong.
 func IsStoreWideError(err error) bool {
 	storageErr, ok := errors.AsType[*Error](err)
-	cannotConnect := ok && storageErr.NoResponse && storageErr.Advice != ""
-	return IsMisconfigured(err) || cannotConnect || HTTPStatus(err) >= http.StatusInternalServerError
+	return ok && storageErr.StoreWide || HTTPStatus(err) >= http.StatusInternalServerError
 }
 
 // IsMisconfigured reports whether err is a store-wide error that a retry cannot fix: the bucket does not
 // exist or is in another region, or the credentials are not accepted.
 func IsMisconfigured(err error) bool {
 	storageErr, ok := errors.AsType[*Error](err)
-	if !ok || storageErr.Advice == "" || storageErr.NoResponse {
-		return false
-	}
-	concernsOneRequest := storageErr.Advice == HintDenied || errors.Is(err, ErrListNotSigned)
-	return !concernsOneRequest
+	return ok && storageErr.StoreWide && !storageErr.NoResponse
 }
+
+// IsDenied reports whether the credentials are accepted, but do not permit the request.
+func IsDenied(err error) bool { return errors.Is(err, fs.ErrPermission) && !IsStoreWideError(err) }
 
 // MayBeAbsent reports whether err may mean that an object does not exist. S3 denies access to a missing
 // object if the caller may not list the bucket. Invalid credentials show nothing about the object.
 func MayBeAbsent(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && !IsStoreWideError(err)
+	return errors.Is(err, fs.ErrNotExist) || IsDenied(err)
 }
 
 // IsUnsigned reports whether the catalog declined to sign a request, as it may for a path that it does

@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/redact"
+	"compactor/internal/store"
 )
 
 func (b *backend) Hint(err error) error {
@@ -18,14 +19,14 @@ func (b *backend) Hint(err error) error {
 	isTokenError := errors.Is(err, icerest.ErrOAuthError)
 	tokenErrorContains := func(s string) bool { return isTokenError && strings.Contains(err.Error(), s) }
 
-	switch network := catalog.NetworkHint(err); {
+	switch {
 	case errors.Is(err, errDowngrade), tokenErrorContains(errDowngrade.Error()):
 		return catalog.WithHint(err, hintDowngrade)
 	case errors.Is(err, errGoogleToken), errors.Is(err, icerest.ErrUnauthorized) && usesGoogleAuth(b.settings):
 		return catalog.WithHint(err, hintGoogleCredentials)
-	case network == catalog.HintUnreachable, tokenErrorContains("dial tcp"):
+	case store.CannotConnect(err), tokenErrorContains("dial tcp"):
 		return b.withUnreachableHint(err, catalog.HintUnreachable)
-	case network == catalog.HintTimeout, tokenErrorContains(context.DeadlineExceeded.Error()),
+	case errors.Is(err, context.DeadlineExceeded), tokenErrorContains(context.DeadlineExceeded.Error()),
 		tokenErrorContains("Client.Timeout exceeded"): // net/http's message while awaiting headers
 		return b.withUnreachableHint(err, catalog.HintTimeout)
 	case tokenErrorContains(tokenServerFailure):

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/http"
 	"net/url"
 
@@ -25,7 +24,7 @@ func TranslateError(err error) error {
 		if signErr.Temporary() {
 			return &store.Error{Err: err, NoResponse: true}
 		}
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: "check the role's privileges on the table in the catalog"}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: "check the role's privileges on the table in the catalog"}
 	}
 
 	code := ErrorCode(err)
@@ -37,13 +36,13 @@ func TranslateError(err error) error {
 	case "QuotaExceeded", "XMinioAdminBucketQuotaExceeded": // The first is Ceph's.
 		return &store.Error{Kind: store.ErrFull, Err: err}
 	case "NoSuchBucket", "ContainerNotFound":
-		return &store.Error{Err: err, Advice: "check the bucket's name and the endpoint"}
+		return &store.Error{Err: err, StoreWide: true, Advice: "check the bucket's name and the endpoint"}
 	case "AccessDenied", "Forbidden", "AllAccessDisabled":
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "AuthenticationFailed":
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: hintCredentials}
 	case "PermanentRedirect", "MovedPermanently", "TemporaryRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
-		return &store.Error{Err: err, Advice: "check the store's region and endpoint"}
+		return &store.Error{Err: err, StoreWide: true, Advice: "check the store's region and endpoint"}
 	case "BadDigest", "InvalidDigest", "XAmzContentSHA256Mismatch", "XAmzContentChecksumMismatch", "Md5Mismatch":
 		return fmt.Errorf("the object store received data that does not match its checksum: %w", err)
 	}
@@ -54,15 +53,13 @@ func TranslateError(err error) error {
 	case http.StatusInsufficientStorage:
 		return &store.Error{Kind: store.ErrFull, Err: err}
 	case http.StatusUnauthorized: // Google Cloud Storage returns this for an expired token.
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: hintCredentials}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: hintCredentials}
 	case http.StatusForbidden:
 		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
 	}
 
-	var op *net.OpError
-	var dns *net.DNSError
-	if errors.As(err, &dns) || (errors.As(err, &op) && op.Op == "dial") {
-		return &store.Error{Err: err, Advice: "the store" + describeHost(err) + " cannot be reached: check the endpoint and the network", NoResponse: true}
+	if store.CannotConnect(err) {
+		return &store.Error{Err: err, StoreWide: true, Advice: "the store" + describeHost(err) + " cannot be reached: check the endpoint and the network", NoResponse: true}
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"testing"
@@ -21,6 +22,7 @@ func TestErrors_Scope(t *testing.T) {
 	}{
 		{s3Error("NoSuchKey"), scope{mayBeAbsent: true}},
 		{s3Error("AccessDenied"), scope{mayBeAbsent: true}},
+		{&store.Error{Kind: fs.ErrPermission, Err: io.EOF, Advice: "any other advice"}, scope{mayBeAbsent: true}},
 		{s3Error("ExpiredToken"), scope{misconfigured: true, storeWide: true}},
 		{s3Error("NoSuchBucket"), scope{misconfigured: true, storeWide: true}},
 		{TranslateError(&net.OpError{Op: "dial", Err: net.ErrClosed}), scope{storeWide: true}},

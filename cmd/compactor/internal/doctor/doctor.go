@@ -126,8 +126,8 @@ func (d *doctor) fail(component, name string, err error, remedy string) {
 		if !hint.Unreachable() {
 			v = Error
 		}
-		if hint.Hint() != store.HintDenied {
-			// The hint is more specific.
+		// The hint is more specific, except that the caller knows which storage permission is missing.
+		if storageErr, ok := errors.AsType[*store.Error](hint); !ok || !store.IsDenied(storageErr) {
 			message = strings.Replace(message, "; "+hint.Hint(), "", 1)
 			remedy = hint.Hint()
 		}
