@@ -84,6 +84,13 @@ func (e *Error) Unwrap() []error {
 // ErrObjectReplaced is returned when an object was replaced while it was being read.
 var ErrObjectReplaced = &Error{Kind: fs.ErrInvalid, Err: errors.New("the object was replaced while it was read")}
 
+// ErrNoAWSCredentials means that neither the configuration, the catalog nor the AWS default chain has credentials.
+var ErrNoAWSCredentials = &Error{
+	Err:       errors.New("no AWS credentials were found"),
+	Advice:    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use an AWS profile or role",
+	StoreWide: true,
+}
+
 // ErrArchived means that an object can be deleted, but neither read nor copied.
 var ErrArchived = errors.New("the object is in an archive storage class, and must be retrieved before it can be read")
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -272,5 +274,38 @@ func TestS3Write_ServerSideEncryption(t *testing.T) {
 	for _, kind := range []string{"custom", "aes"} {
 		_, err := s.FS(t.Context(), map[string]string{"s3.sse.type": kind}).ReadFile(root + "/source")
 		require.ErrorContains(t, err, "s3.sse.type="+kind+", which is not supported")
+	}
+}
+
+// Without other credentials, the AWS SDK asks the EC2 metadata service.
+func TestS3_InstanceRole(t *testing.T) {
+	lake := testenv.SharedLake(t)
+	t.Setenv("AWS_CONFIG_FILE", os.DevNull)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "false")
+	lookUp := func(service *httptest.Server) error {
+		defer service.Close()
+		t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", service.URL)
+		o := store.Options{S3: store.S3Options{Endpoint: lake.S3Endpoint, Region: lake.Region}}
+		_, err := newStore(t, o).FS(t.Context(), nil).Size(lake.Warehouse + "/absent")
+		return err
+	}
+
+	role := http.NewServeMux()
+	role.HandleFunc("/latest/meta-data/iam/security-credentials/", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprint(w, "job")
+	})
+	role.HandleFunc("/latest/meta-data/iam/security-credentials/job", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": %q, "Expiration": "2999-01-01T00:00:00Z"}`, lake.AccessKey, lake.SecretKey)
+	})
+	require.ErrorIs(t, lookUp(httptest.NewServer(role)), fs.ErrNotExist, "the role's credentials reach the store")
+
+	notOnEC2 := httptest.NewServer(role)
+	notOnEC2.Close()
+	for name, service := range map[string]*httptest.Server{"no role": httptest.NewServer(http.NotFoundHandler()), "not on EC2": notOnEC2} {
+		err := lookUp(service)
+		require.ErrorContains(t, err, "/absent: no AWS credentials were found; set AWS_ACCESS_KEY_ID", name)
+		require.True(t, store.IsMisconfigured(err), name)
+		require.False(t, store.MayBeAbsent(err), name)
 	}
 }

@@ -20,6 +20,9 @@ func TranslateError(err error) error {
 		return err
 	}
 
+	if errors.Is(err, store.ErrNoAWSCredentials) {
+		return store.ErrNoAWSCredentials
+	}
 	if signErr, ok := errors.AsType[*store.SignError](err); ok {
 		if signErr.Temporary() {
 			return &store.Error{Err: err, NoResponse: true}

@@ -17,6 +17,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/middleware"
@@ -128,7 +129,23 @@ func LoadAWSConfig(ctx context.Context, o store.S3Options) (aws.Config, error) {
 	if err != nil {
 		return cfg, fmt.Errorf("load AWS configuration: %w", err)
 	}
+	if aws.IsCredentialsProvider(cfg.Credentials, &ec2rolecreds.Provider{}) {
+		cfg.Credentials = instanceRole{cfg.Credentials}
+	}
 	return cfg, nil
+}
+
+// instanceRole is the end of the default chain: the SDK asks the EC2 metadata service if it finds nothing else.
+type instanceRole struct{ provider aws.CredentialsProvider }
+
+// Retrieve reports a missing service or role as ErrNoAWSCredentials. It drops the service's error, which would
+// pass for a response of the object store. The error of a busy service stays, so that the request is retried.
+func (r instanceRole) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	found, err := r.provider.Retrieve(ctx)
+	if err != nil && ctx.Err() == nil && !transport.IsThrottled(store.HTTPStatus(err)) {
+		return found, store.ErrNoAWSCredentials
+	}
+	return found, err //nolint:wrapcheck // A wrapper passes errors through.
 }
 
 // newBackend creates an S3 client. If vended is not nil, it replaces the credentials in cfg.
