@@ -111,10 +111,7 @@ func writeOrphans(line lineFunc, r *result.Orphans) {
 
 // describeUploadError formats an error of store.FS.AbortUploads for the report.
 func describeUploadError(err error) string {
-	switch {
-	case errors.Is(err, store.ErrUploadListIncomplete):
-		return store.ErrUploadListIncomplete.Error()
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, store.ErrListNotSigned):
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, store.ErrListNotSigned) {
 		return "unfinished uploads may remain: no permission to list or abort them (s3:ListBucketMultipartUploads, s3:AbortMultipartUpload)"
 	}
 	return "unfinished uploads may remain: " + outcome.OneLine(err)

@@ -111,7 +111,7 @@ func TestWrite_StatesCaveatsOnce(t *testing.T) {
 	for _, name := range []string{"db.a", "db.b", "db.c"} {
 		steps := []result.Step{
 			{Status: outcome.Done, Code: result.Expired, Expire: &result.Expire{Files: result.FileSweep{LeftCode: result.LeftDeletesDisabled}}},
-			{Status: outcome.NothingToDo, Code: result.NoOrphans, Orphans: &result.Orphans{UploadErr: store.ErrUploadListIncomplete}},
+			{Status: outcome.NothingToDo, Code: result.NoOrphans, Orphans: &result.Orphans{UploadErr: store.ErrListNotSigned}},
 		}
 		for i := range steps {
 			require.NoError(t, Explain(&steps[i], name, nil))
@@ -121,7 +121,7 @@ func TestWrite_StatesCaveatsOnce(t *testing.T) {
 
 	var text strings.Builder
 	require.NoError(t, Write(&text, run, TextOptions{}))
-	for _, caveat := range []string{"MinIO lists only", "s3.delete-enabled"} {
+	for _, caveat := range []string{"uploads may remain", "s3.delete-enabled"} {
 		assert.Equal(t, 1, strings.Count(text.String(), caveat), text.String())
 	}
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"time"
 
@@ -85,7 +84,3 @@ type Backends interface {
 	// CredentialsExpiration implements FS.CredentialsExpiration.
 	CredentialsExpiration() time.Time
 }
-
-// ErrUploadListIncomplete means that AbortUploads handled every upload that the store listed, but the
-// store is known to omit some.
-var ErrUploadListIncomplete = errors.New("MinIO lists only one node's unfinished uploads since its last restart, and expires the others itself")

@@ -276,7 +276,7 @@ func (f *FS) TryDelete(ctx context.Context, paths []string) []DeleteFailure {
 // AbortUploads aborts the unfinished multipart uploads under prefix that are at least age old by the
 // object store's clock. A killed writer leaves such uploads behind, and they use space without
 // appearing in listings. A dry run aborts nothing. AbortUploads returns the uploads' target paths
-// even if it also returns an error; see ErrUploadListIncomplete.
+// even if it also returns an error.
 func (f *FS) AbortUploads(prefix string, age time.Duration, dryRun bool) ([]string, error) {
 	b, err := f.backend("abort uploads under", prefix)
 	if err = cmp.Or(err, f.CheckScope(prefix)); err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/store"
 	"compactor/internal/testing/testenv"
 )
 
@@ -26,11 +25,11 @@ func TestMinIO_AbortsOnlyAbandonedUploadsUnderPrefix(t *testing.T) {
 	root := lake.Warehouse + "/t"
 
 	paths, err := files.AbortUploads(root, time.Hour, false)
-	require.ErrorIs(t, err, store.ErrUploadListIncomplete)
+	require.NoError(t, err)
 	require.Empty(t, paths, "a recent upload may still be in progress")
 
 	paths, err = files.AbortUploads(root, anyAge, true)
-	require.ErrorIs(t, err, store.ErrUploadListIncomplete)
+	require.NoError(t, err)
 	require.Equal(t, []string{root + "/data/ours"}, paths)
 	require.Len(t, listUploads(t, lake, lake.Bucket), 2, "a dry run aborts nothing")
 

@@ -10,7 +10,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"compactor/internal/store"
 	"compactor/internal/store/remote"
 )
 
@@ -48,10 +47,6 @@ func (b *Backend) AbortUploads(ctx context.Context, prefix string, age time.Dura
 		}
 		paths = append(paths, loc.Root+"/"+u.loc.Key)
 	}
-
-	if b.client.serverIs("MinIO") {
-		return paths, store.ErrUploadListIncomplete
-	}
 	return paths, nil
 }
 
@@ -70,7 +65,7 @@ func (b *Backend) listUploads(ctx context.Context, bucket, prefix string) ([]typ
 
 // listUploadsByKey finds the uploads under a prefix on MinIO, which treats the prefix of
 // ListMultipartUploads as an exact key. Without a prefix, MinIO returns the responding node's
-// in-memory list of uploads in a single page.
+// in-memory list of uploads in a single page. MinIO expires the uploads that this list omits.
 func (b *Backend) listUploadsByKey(ctx context.Context, loc remote.Location) ([]types.MultipartUpload, error) {
 	all, err := b.client.api.ListMultipartUploads(ctx, &s3.ListMultipartUploadsInput{Bucket: &loc.Bucket})
 	if err != nil {
