@@ -372,3 +372,15 @@ func TestExpire_ReportsRetention(t *testing.T) {
 	f.CommitUpdates(table.NewSetSnapshotRefUpdate(table.MainBranch, f.Load().CurrentSnapshot().SnapshotID, table.BranchRef, 0, 3600000, 0))
 	require.Contains(t, f.run(0, "expire ns.events"), "; retention 1h")
 }
+
+func TestExpire_LogsWhereFilesWent(t *testing.T) {
+	t.Parallel()
+	for useTrash, message := range map[string]string{"true": "unreachable files moved to the trash", "false": "unreachable files deleted"} {
+		f := newFixture(t)
+		appendMany(t, f.create(), 2)
+		f.env["COMPACTOR_DEFAULTS_EXPIRE_USE_TRASH"] = useTrash
+		r := f.runOnTable("expire", "--older-than", "0s", "--log-level", "info")
+		require.Equal(t, 0, r.code, r.stdout+r.stderr)
+		require.Contains(t, r.stderr, message)
+	}
+}

@@ -104,7 +104,7 @@ func (s *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 		}
 		s.rep.Deleted++
 		s.rep.Bytes += o.Bytes
-		s.log.Debug().Str("path", o.Path).Msg("orphan deleted")
+		s.log.Debug().Str("path", o.Path).Bool("in_trash", s.opts.GracePeriod > 0).Msg("orphan removed")
 	}
 	s.batch = s.batch[len(batch):]
 

@@ -424,10 +424,18 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		}
 
 		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
-		s.log.Info().Int("deleted", files.Deleted).Int("failed", files.Failed).
-			Int("planned", files.Planned).Msg("unreachable files deleted")
+		d.logProgress()
 	}
 	return complete
+}
+
+func (d *deletion) logProgress() {
+	event := d.sweep.log.Info().Int("removed_so_far", d.files.Deleted).Int("failed_so_far", d.files.Failed)
+	if d.sweep.gracePeriod > 0 {
+		event.Msg("unreachable files moved to the trash")
+	} else {
+		event.Msg("unreachable files deleted")
+	}
 }
 
 // fail counts and reports a file that remains because of err.

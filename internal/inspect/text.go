@@ -119,7 +119,7 @@ func (h Holder) Until() string {
 	case heldByStream:
 		return "while a streaming writer may need its snapshots (expire.harmless_summary_keys, expire.stream_max_age)"
 	case heldByTrash:
-		return "until orphan removal purges it (orphans.grace_period)"
+		return "until expiration or orphan removal purges it (orphans.grace_period)"
 	case heldBySetting:
 		return "because expiration deletes no files; see compactor config show"
 	case heldByCheck:

@@ -149,7 +149,7 @@ func writeExpire(line lineFunc, s result.Step) {
 	if f := e.Files; f.Planned > 0 {
 		line("files", "%s unreachable: %s", humanize.Comma(int64(f.Planned)), formatFileKinds(f))
 		if s.Status != outcome.Planned {
-			line("deleted", "%d (%d failed, %d deferred)", f.Deleted, f.Failed, f.Left)
+			line("removed", "%d (%d failed, %d deferred)", f.Deleted, f.Failed, f.Left)
 		}
 	}
 	if f := e.Files; f.Outside > 0 {

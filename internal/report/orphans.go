@@ -96,7 +96,7 @@ func writeOrphans(line lineFunc, r *result.Orphans) {
 		n(k.TooRecent), n(k.UnknownAge), n(k.Hidden), n(k.Metadata), n(k.OtherTables), n(k.AmbiguousPaths))
 	line("orphans", "%s, %s", n(r.Found), textfmt.Bytes(r.FoundBytes))
 	if r.Deleted+r.Failed+r.Left+r.NewlyReferenced > 0 {
-		line("deleted", "%s, %s; %s failed, %s deferred, %s newly referenced", n(r.Deleted), textfmt.Bytes(r.Bytes), n(r.Failed), n(r.Left), n(r.NewlyReferenced))
+		line("removed", "%s, %s; %s failed, %s deferred, %s newly referenced", n(r.Deleted), textfmt.Bytes(r.Bytes), n(r.Failed), n(r.Left), n(r.NewlyReferenced))
 	}
 	if r.Trash.Run != "" {
 		line("trash run", "%s", r.Trash.Run)

@@ -112,7 +112,7 @@ func deleteOptions(t runner.Target) gc.DeleteOptions {
 		OverrideDeleteDisabled: t.Runner.Config.Storage.OverrideDeleteDisabled,
 		Budget:                 t.Runner.Deletes,
 		Memory:                 t.Memory,
-		Progress:               func(done, total int) { t.Task.SetFiles("deleting", done, total) },
+		Progress:               func(done, total int) { t.Task.SetFiles("removing", done, total) },
 	}
 }
 
