@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/catalog"
 	"compactor/internal/runner"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -66,6 +67,7 @@ func TestOverloadedStore_Stalls(t *testing.T) {
 
 func TestRequestLimit_FollowsMemory(t *testing.T) {
 	for memory, want := range map[int64]int{runner.MinMemory: 32, 512 << 20: 64, 64 << 30: 64} {
-		require.Equal(t, want, runner.RequestLimit(memory))
+		budget := runner.Budget{Memory: memory}
+		require.Equal(t, want, budget.CatalogOptions(catalog.Settings{}).Storage.MaxRequests)
 	}
 }

@@ -53,6 +53,14 @@ func (c *Cache) Open(scope, path string, open func() (icebergio.File, error)) (i
 	return entry.open(), nil
 }
 
+// Clear removes all entries.
+func (c *Cache) Clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.files)
+	c.size = 0
+}
+
 func (c *Cache) get(key cacheKey) (contents, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,9 +9,11 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"compactor/internal/catalog"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/store"
+	"compactor/internal/version"
 )
 
 // Budget is the resources of a run. Runner.NewRun gives the first four fields their defaults if they are zero.
@@ -71,8 +73,8 @@ func (b *Budget) TimeLeft() time.Duration { return b.Deadline.Sub(b.Now()) }
 const (
 	// BaseMemory covers the executable and its baseline heap.
 	BaseMemory = 64 << 20
-	// ManifestMemory is the part of BaseMemory that caches manifests.
-	ManifestMemory = 24 << 20
+	// manifestMemory is the part of BaseMemory that caches manifests.
+	manifestMemory = 24 << 20
 	// storeMemory covers the upload and read-ahead buffers of one file group.
 	storeMemory = 48 << 20
 	// groupMemory is the minimum budget for each concurrent file group.
@@ -83,8 +85,21 @@ const (
 	requestMemory = 8 << 20
 )
 
-// RequestLimit returns how many object store requests the process may have in flight.
-func RequestLimit(memory int64) int { return int(min(parallel.Requests, memory/requestMemory)) }
+// CatalogOptions returns the options for a catalog and its object stores that the command and the Go API share.
+func (b *Budget) CatalogOptions(settings catalog.Settings) catalog.Options {
+	settings.MustExist = true
+	return catalog.Options{
+		Catalog:   settings,
+		UserAgent: "compactor/" + version.Get().Version,
+		Storage: store.Options{
+			MaxRequests:        int(min(parallel.Requests, cmp.Or(b.Memory, defaultMemory())/requestMemory)),
+			RequestsPerSecond:  b.RequestsPerSecond,
+			BytesPerSecond:     b.BytesPerSecond,
+			ManifestCacheBytes: manifestMemory,
+			RetryThrottled:     true,
+		},
+	}
+}
 
 // ReservedMemory returns the part of the budget that is unavailable to the rewriter.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }

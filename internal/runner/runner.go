@@ -69,6 +69,11 @@ func (r *Runner) NewRun(options ...any) (*Runner, error) {
 		return nil, outcome.Mark(outcome.ErrUsage, err)
 	}
 
+	// A Go program keeps its catalog for many runs. A cached manifest would hide that the file has been lost since.
+	if r.Catalog != nil {
+		r.Catalog.Store().ClearCache()
+	}
+
 	run := *r
 	run.Config = cfg
 	run.RunID = cmp.Or(r.RunID, uuid.NewString())

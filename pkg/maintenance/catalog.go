@@ -8,7 +8,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/redact"
-	"compactor/internal/store"
+	"compactor/internal/runner"
 )
 
 // CatalogConfig configures OpenCatalog.
@@ -44,15 +44,13 @@ type Catalog struct {
 // OpenCatalog connects to an existing catalog. The caller must close it. It leaves iceberg-go's
 // FileIO registry unchanged, so the caller can also use iceberg-go directly.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
-	inner, err := registry.Open(ctx, catalog.Options{
-		Catalog: catalog.Settings{
-			Type: cmp.Or(cfg.Type, registry.InferType(cfg.URI)), Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
-			Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
-			SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
-			Timeout: cfg.Timeout, Properties: cfg.Properties, MustExist: true,
-		},
-		Storage: store.Options{RetryThrottled: true},
-	})
+	var defaults runner.Budget
+	inner, err := registry.Open(ctx, defaults.CatalogOptions(catalog.Settings{
+		Type: cmp.Or(cfg.Type, registry.InferType(cfg.URI)), Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
+		Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
+		SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
+		Timeout: cfg.Timeout, Properties: cfg.Properties,
+	}))
 	if err != nil {
 		return nil, redact.Error(err)
 	}

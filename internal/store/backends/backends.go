@@ -51,6 +51,13 @@ func (s *Store) Close() error {
 	return nil
 }
 
+// ClearCache empties the cache of manifests.
+func (s *Store) ClearCache() {
+	if s.manifests != nil {
+		s.manifests.Clear()
+	}
+}
+
 // Server describes the object store that sent the latest response.
 func (s *Store) Server() *transport.Server { return &s.pool.Server }
 

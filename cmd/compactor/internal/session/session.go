@@ -19,7 +19,6 @@ import (
 	"compactor/internal/report/progress"
 	"compactor/internal/runner"
 	"compactor/internal/store"
-	"compactor/internal/version"
 	"compactor/pkg/maintenance"
 )
 
@@ -157,26 +156,23 @@ func FullReport[T any](s *Session) (report *T) {
 // CatalogOptions returns the settings of the catalog and its object stores.
 func (s *Session) CatalogOptions() catalog.Options {
 	c := s.Config.Catalog
-	return catalog.Options{
-		Catalog: catalog.Settings{
-			Type: c.Type, MustExist: true, Name: c.Name, URI: string(c.URI), Warehouse: c.Warehouse,
-			Credential: c.Credential.Reveal(), Token: c.Token.Reveal(),
-			OAuth2ServerURI: string(c.OAuth2ServerURI), Scope: c.Scope,
-			SigV4: c.SigV4, SigningName: c.SigningName, SigningRegion: c.SigningRegion,
-			CACert: c.CACert, Timeout: time.Duration(c.Timeout), Properties: c.Properties.Reveal(),
-		},
-		Storage:   s.storeOptions(),
-		UserAgent: "compactor/" + version.Get().Version,
-		Log:       s.Log,
-	}
+	o := s.Runner.Budget.CatalogOptions(catalog.Settings{
+		Type: c.Type, Name: c.Name, URI: string(c.URI), Warehouse: c.Warehouse,
+		Credential: c.Credential.Reveal(), Token: c.Token.Reveal(),
+		OAuth2ServerURI: string(c.OAuth2ServerURI), Scope: c.Scope,
+		SigV4: c.SigV4, SigningName: c.SigningName, SigningRegion: c.SigningRegion,
+		CACert: c.CACert, Timeout: time.Duration(c.Timeout), Properties: c.Properties.Reveal(),
+	})
+	o.Log = s.Log
+	o.Storage = s.storeOptions(o.Storage)
+	return o
 }
 
-func (s *Session) storeOptions() store.Options {
-	b := s.Runner.Budget
-	o := store.Options{
-		MaxRequests: runner.RequestLimit(b.Memory), RequestsPerSecond: b.RequestsPerSecond, BytesPerSecond: b.BytesPerSecond, ManifestCacheBytes: runner.ManifestMemory,
-		RetryThrottled: true, Lifetime: s.lifetime, Log: s.Log, OnTraffic: s.Runner.Progress.AddTraffic,
-	}
+// storeOptions returns o with the session's log, lifetime and storage configuration.
+func (s *Session) storeOptions(o store.Options) store.Options {
+	o.Log = s.Log
+	o.Lifetime = s.lifetime
+	o.OnTraffic = s.Runner.Progress.AddTraffic
 	if a := s.Config.Storage.Azure; a != nil {
 		o.Azure = store.AzureOptions{
 			ConnectionString: a.ConnectionString.Reveal(), AccountName: a.AccountName, AccountKey: a.AccountKey.Reveal(),
