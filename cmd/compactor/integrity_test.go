@@ -21,11 +21,13 @@ import (
 func TestSplice_DetectsCorruptOutput(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		flags []string
-		hook  engine.Faults
+		command string
+		flags   []string
+		hook    engine.Faults
 	}{
-		"two pages of a column swapped": {flags: []string{"--verify"}, hook: engine.Faults{BeforeChunk: swapPages}},
-		"one row dropped":               {hook: engine.Faults{BeforeRowGroup: dropFirstRowGroup}},
+		"pages swapped in compact": {command: "compact", flags: []string{"--verify"}, hook: engine.Faults{BeforeChunk: swapPages}},
+		"pages swapped in run":     {command: "run", flags: []string{"--verify"}, hook: engine.Faults{BeforeChunk: swapPages}},
+		"one row dropped":          {command: "compact", hook: engine.Faults{BeforeRowGroup: dropFirstRowGroup}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -36,7 +38,7 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 			before, objects := tabletest.Rows(t, tbl), f.objects()
 
 			f.rewriteFaults = c.hook
-			r := f.compact(c.flags...)
+			r := f.runOnTable(c.command, c.flags...)
 			require.Equal(t, 12, r.code, r.stdout+r.stderr)
 			require.Zero(t, f.commitCount())
 			require.Equal(t, before, tabletest.Rows(t, f.load()))
@@ -44,7 +46,7 @@ func TestSplice_DetectsCorruptOutput(t *testing.T) {
 			require.True(t, f.isClaimFree())
 
 			f.rewriteFaults = engine.Faults{}
-			r = f.compact(c.flags...)
+			r = f.runOnTable(c.command, c.flags...)
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
 			require.Equal(t, before, tabletest.Rows(t, f.load()))
 		})

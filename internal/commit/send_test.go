@@ -1,6 +1,7 @@
 package commit_test
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"testing"
@@ -107,4 +108,18 @@ func TestCommit_SlowClaimVerification(t *testing.T) {
 		_, err := f.Apply(maintenance.CompactOptions{})
 		require.NoError(t, err)
 	})
+}
+
+// A signal must not cancel the request, because that would leave its outcome unknown.
+func TestCommit_OutlivesCancellation(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(6)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	f.Catalog.BeforeCommit = cancel
+
+	rep, err := f.WithContext(ctx).Apply(maintenance.CompactOptions{})
+	require.NoError(t, err, "%+v", rep)
+	require.False(t, rep.Rounds[0].ConfirmedByReload)
+	require.Len(t, tabletest.Files(t, f.Load()), 1)
 }

@@ -45,6 +45,13 @@ var commitGuards = []guard{
 		test:        "TestYield_NotWhileARequestIsInFlight",
 	},
 	{
+		name:        "a signal does not cancel the commit request",
+		file:        "internal/commit/send.go",
+		snippet:     "context.WithoutCancel(ctx)",
+		replacement: "ctx",
+		test:        "TestCommit_OutlivesCancellation",
+	},
+	{
 		name:        "a repair confirms its findings before it sends a request again",
 		file:        "internal/commit/confirm.go",
 		snippet:     "t.work.(Confirmer); ok {",
@@ -78,6 +85,14 @@ var commitGuards = []guard{
 		snippet:     "isCertain := t.inDoubt == nil",
 		replacement: "isCertain := true",
 		test:        "TestCommit_KeepsFilesOfPendingAttempt",
+	},
+	{
+		name:        "a run does not use the cached manifests of an earlier run",
+		file:        "internal/runner/runner.go",
+		snippet:     "r.Catalog.Store().ClearCache()",
+		replacement: "",
+		test:        "TestAPI_NoticesManifestLostBetweenCalls",
+		pkg:         "cmd/compactor",
 	},
 	{
 		name:        "a step ignores a stale load",

@@ -106,6 +106,14 @@ var rewriteGuards = []guard{
 		test:        "TestVerify_DetectsWrongManifestEntry",
 	},
 	{
+		name:        "run --verify checks the values of its outputs",
+		file:        "pkg/maintenance/step.go",
+		snippet:     "compactOp{Verify: o.Verify}",
+		replacement: "compactOp{}",
+		test:        "TestSplice_DetectsCorruptOutput",
+		pkg:         "cmd/compactor",
+	},
+	{
 		name:        "a group that would grow many times is skipped",
 		file:        "internal/engine/sizing.go",
 		snippet:     "if l.factor == 0 ||",
