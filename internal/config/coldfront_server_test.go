@@ -78,11 +78,11 @@ func TestColdFrontServer_Stores(t *testing.T) {
 	}
 	ambient := stringMap{"AWS_ACCESS_KEY_ID": "x", "AWS_SECRET_ACCESS_KEY": "y", "AWS_SESSION_TOKEN": "z", "AWS_REGION": "eu-west-1"}
 	server := coldFrontNode()
-	want := S3{Endpoint: "http://weed:8333", Region: "us-east-1", AccessKeyID: "admin", SecretAccessKey: "adminsecret", URLStyle: "path", MaxRetries: 4}
+	want := S3{Endpoint: "http://weed:8333", Region: "us-east-1", AccessKeyID: "admin", SecretAccessKey: "adminsecret", URLStyle: "path", MaxRetries: 5}
 	assert.Equal(t, Storage{S3: &want, OverrideDeleteDisabled: true}, load(server, ambient))
 
 	own := load(server, stringMap{"COMPACTOR_STORAGE_S3_PROFILE": "mine"}).S3
-	assert.Equal(t, S3{Endpoint: want.Endpoint, Region: want.Region, Profile: "mine", URLStyle: "path", MaxRetries: 4}, *own)
+	assert.Equal(t, S3{Endpoint: want.Endpoint, Region: want.Region, Profile: "mine", URLStyle: "path", MaxRetries: 5}, *own)
 	assert.Nil(t, load(server, stringMap{"COMPACTOR_STORAGE_GCS_NO_AUTH": "true"}).S3)
 
 	server.S3.Endpoint, server.S3.UseSSL = "storage.googleapis.com", true

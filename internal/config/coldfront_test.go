@@ -34,7 +34,7 @@ func TestColdFront_DeploymentFile(t *testing.T) {
 	assert.Equal(t, URL("http://lk:8181/catalog"), c.Catalog.URI)
 	assert.Equal(t, "wh", c.Catalog.Warehouse)
 	assert.Equal(t, S3{Endpoint: "http://weed:8333", Region: "us-east-1", AccessKeyID: "admin", SecretAccessKey: "adminsecret",
-		URLStyle: "path", MaxRetries: 4}, *c.Storage.S3)
+		URLStyle: "path", MaxRetries: 5}, *c.Storage.S3)
 	assert.True(t, c.Storage.OverrideDeleteDisabled)
 	assert.Equal(t, "coldfront", c.Claim.Mode)
 	assert.Equal(t, "wh", c.Claim.Realm)

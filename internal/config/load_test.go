@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/store"
 )
 
 // fakeEnv returns an environment lookup function backed by m.
@@ -255,7 +257,7 @@ func TestLoad_NullSectionIsAbsent(t *testing.T) {
 
 	c = mustLoad(t, yamlSource(minimalYAML+"storage:\n  s3: {}\n"))
 	require.NotNil(t, c.Storage.S3)
-	assert.Equal(t, 4, c.Storage.S3.MaxRetries)
+	assert.Equal(t, store.Options{}.WithDefaults().S3.MaxAttempts-1, c.Storage.S3.MaxRetries, "the Go API has the store's default")
 }
 
 func TestLoad_ResolvesAliases(t *testing.T) {
@@ -304,7 +306,7 @@ func TestLoad_EnvironmentOnly(t *testing.T) {
 		"COMPACTOR_CATALOG_PROPERTIES": "prefix=p, header.x=y", "COMPACTOR_DEFAULTS_COMPACT_TARGET_FILE_SIZE": "1GiB",
 		"COMPACTOR_STORAGE_S3_ENDPOINT": "http://minio:9000", "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"})})
 
-	assert.Equal(t, S3{Endpoint: "http://minio:9000", Region: "us-east-1", AccessKeyID: "id", SecretAccessKey: "key", MaxRetries: 4}, *c.Storage.S3,
+	assert.Equal(t, S3{Endpoint: "http://minio:9000", Region: "us-east-1", AccessKeyID: "id", SecretAccessKey: "key", MaxRetries: 5}, *c.Storage.S3,
 		"a COMPACTOR_ variable creates the section, which enables the standard AWS variables")
 	assert.Equal(t, URL("http://cat:8181"), c.Catalog.URI)
 	assert.Equal(t, "id:pw", c.Catalog.Credential.Reveal())

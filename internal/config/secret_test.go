@@ -207,7 +207,7 @@ func TestLoad_AWSCredentialsComeFromOneSource(t *testing.T) {
 	read := fakeFiles(map[string]string{"c.yaml": section, "/tok": "file-token"})
 
 	c := mustLoad(t, Source{Path: "c.yaml", ReadFile: read, Env: awsEnvWith(nil)})
-	assert.Equal(t, S3{Region: "eu-west-1", AccessKeyID: "env-id", SecretAccessKey: "env-secret", Profile: "p", MaxRetries: 4}, *c.Storage.S3,
+	assert.Equal(t, S3{Region: "eu-west-1", AccessKeyID: "env-id", SecretAccessKey: "env-secret", Profile: "p", MaxRetries: 5}, *c.Storage.S3,
 		"the file's session token is not combined with keys from the environment")
 	assert.Equal(t, "environment AWS_REGION", c.origins["storage.s3.region"].String())
 

@@ -118,7 +118,7 @@ const MinBytesPerSecond = 1 << 20
 const (
 	defaultSmallObject  = 8 << 20
 	defaultPartSize     = 8 << 20
-	defaultAttempts     = 6
+	defaultAttempts     = 6 // one more than the default of storage.s3.max_retries
 	defaultStallTimeout = time.Minute
 )
 
