@@ -4,6 +4,9 @@
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
+# The compiler of releases and CI, as a value for GOTOOLCHAIN. By itself, the line in go.mod is only a minimum.
+go_toolchain=$(sed -n 's/^toolchain //p' "$root/go.mod")
+
 # Keep the server versions in sync with internal/testing/testenv/files.go.
 java_version=17.0.18
 node_version=22.22.3
@@ -21,8 +24,7 @@ rattler_version=0.28.0
 golangci_version=v2.15.0
 gotestsum_version=v1.13.0
 actionlint_version=v1.7.12
-# Release tools. The compiler is pinned for reproducible builds; go.mod has only the minimum version.
-go_version=1.26.8
+# Release tools.
 cyclonedx_version=v1.10.0
 hatchling_version=1.33.0
 govulncheck_version=v1.11.0
@@ -64,7 +66,7 @@ else
 	cache=$HOME/.cache/compactor
 fi
 
-golangci_lint=$cache/golangci-lint-$golangci_version/golangci-lint
+golangci_lint=$cache/golangci-lint-$golangci_version-$go_toolchain/golangci-lint
 gotestsum=$cache/gotestsum-$gotestsum_version/gotestsum
 actionlint=$cache/actionlint-$actionlint_version/actionlint
 shellcheck=$cache/shellcheck-$shellcheck_version/bin/shellcheck

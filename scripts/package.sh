@@ -44,12 +44,12 @@ archive() {
 
 wheel() {
 	local binary=$1 platform=$2 dir=$3 tag
-	# The binary is static, so it runs with glibc and musl. Go 1.26 needs macOS 12.
+	# The binary is static, so it runs with glibc and musl. Go 1.27 needs macOS 13.
 	case $platform in
 	linux/amd64) tag=manylinux2014_x86_64.musllinux_1_1_x86_64 ;;
 	linux/arm64) tag=manylinux2014_aarch64.musllinux_1_1_aarch64 ;;
-	darwin/amd64) tag=macosx_12_0_x86_64 ;;
-	darwin/arm64) tag=macosx_12_0_arm64 ;;
+	darwin/amd64) tag=macosx_13_0_x86_64 ;;
+	darwin/arm64) tag=macosx_13_0_arm64 ;;
 	*)
 		log "skipping the wheel for $platform, which has no platform tag"
 		return

@@ -13,7 +13,7 @@ out=$(cd "$1" && pwd)
 shift
 [ "$#" -gt 0 ] || set -- linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 cd "$root"
-export GOTOOLCHAIN=go$go_version
+export GOTOOLCHAIN=$go_toolchain
 scripts/setup.sh release
 for platform in "$@"; do
 	name=compactor-${platform/\//-}

@@ -319,7 +319,8 @@ setup_check() {
 	setup_kubernetes
 	if [ ! -x "$golangci_lint" ]; then
 		log "building golangci-lint $golangci_version (first run only, takes a few minutes)"
-		install_cached "golangci-lint-$golangci_version" \
+		# The linter supports only Go releases up to the one that built it.
+		GOTOOLCHAIN=$go_toolchain install_cached "golangci-lint-$golangci_version-$go_toolchain" \
 			go_tool "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$golangci_version"
 	fi
 	if [ ! -x "$actionlint" ]; then

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The linters and integration tests need Debian packages.
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1-bookworm
       options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 90
     env:
@@ -40,9 +40,9 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.8"
+          go-version-file: go.mod
       - name: Test
         run: make test-short
   image:

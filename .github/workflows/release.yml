@@ -33,9 +33,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.8"
+          go-version-file: go.mod
       - name: Build
         run: scripts/release.sh dist
       - uses: actions/attest-build-provenance@v2

@@ -10,7 +10,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1-bookworm
       options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 300
     strategy:
@@ -19,6 +19,7 @@ jobs:
         target: [interop, test-long, model]
     env:
       COMPACTOR_INSTALL_PACKAGES: "1"
+      GOTOOLCHAIN: auto # At least the toolchain in go.mod.
     steps:
       - uses: actions/checkout@v4
       - name: Trust the checkout

@@ -34,11 +34,12 @@ jobs:
   local-servers:
     runs-on: ubuntu-24.04
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1-bookworm
       options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
     timeout-minutes: 30
     env:
       COMPACTOR_INSTALL_PACKAGES: "1"
+      GOTOOLCHAIN: auto # At least the toolchain in go.mod.
     steps:
       - uses: actions/checkout@v4
       - name: Trust the checkout
@@ -50,8 +51,8 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.8"
+          go-version-file: go.mod
       - name: Check vulnerabilities and licenses
         run: make audit

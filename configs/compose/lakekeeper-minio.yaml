@@ -117,7 +117,7 @@ services:
   # The smoke test uses static credentials, or vended credentials if
   # SMOKE_S3_ACCESS_KEY_ID is empty.
   smoke:
-    image: golang:1.26.8-bookworm
+    image: golang:1-bookworm
     profiles: [smoke]
     depends_on:
       warehouse: {condition: service_completed_successfully}

@@ -3,14 +3,16 @@
 #
 # To pin the base images, set BASE and BUILDER to digests (name@sha256:…).
 
-ARG BUILDER=golang:1.26.8-bookworm
+ARG BUILDER=golang:1-bookworm
 ARG BASE=gcr.io/distroless/static-debian12:nonroot
 
 # Cross-compile on the build platform.
 FROM --platform=$BUILDPLATFORM ${BUILDER} AS build
 WORKDIR /src
 COPY go.mod go.sum ./
-RUN go mod download
+# Compile with the toolchain in go.mod. The image's variable would override "go env -w".
+ENV GOTOOLCHAIN=""
+RUN go env -w GOTOOLCHAIN="$(sed -n 's/^toolchain //p' go.mod)" && go mod download
 COPY . .
 ARG TARGETOS=linux
 ARG TARGETARCH

@@ -34,8 +34,8 @@ func TestWorkflows(t *testing.T) {
 	}
 }
 
-func TestWorkflows_UseTheReleaseCompiler(t *testing.T) {
-	want := regexp.MustCompile(`(?m)^go_version=(.*)`).FindStringSubmatch(readFile(t, "scripts/lib.sh"))[1]
+func TestToolchain_IsPinnedOnlyInGoMod(t *testing.T) {
+	require.Regexp(t, `(?m)^toolchain go1\.\d+\.\d+$`, readFile(t, "go.mod"))
 	selectsGo := regexp.MustCompile(`(?:golang:|go-version(?:-file)?: "?)([\w.]+)`)
 
 	for _, file := range []string{
@@ -45,7 +45,7 @@ func TestWorkflows_UseTheReleaseCompiler(t *testing.T) {
 		matches := selectsGo.FindAllStringSubmatch(readFile(t, file), -1)
 		require.NotEmpty(t, matches, file)
 		for _, match := range matches {
-			require.Equal(t, want, match[1], file)
+			require.Contains(t, []string{"go.mod", "1"}, match[1], file)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestMakeInstall_UsesPrefixAndDestdir(t *testing.T) {
 	// Run make in a tree of links, which leaves bin/compactor in the checkout unchanged.
 	tree := t.TempDir()
 	require.NoError(t, os.Symlink(filepath.Dir(bin), tree+"/bin"))
-	for _, name := range []string{"Makefile", "LICENSE", "cmd", "scripts"} {
+	for _, name := range []string{"Makefile", "LICENSE", "go.mod", "cmd", "scripts"} {
 		require.NoError(t, os.Symlink(filepath.Join(source, name), filepath.Join(tree, name)))
 	}
 

@@ -48,8 +48,8 @@ func TestWheel_NamesVersionAndPlatform(t *testing.T) {
 	for platform, tag := range map[string]string{
 		"linux/amd64":  "manylinux2014_x86_64.musllinux_1_1_x86_64",
 		"linux/arm64":  "manylinux2014_aarch64.musllinux_1_1_aarch64",
-		"darwin/amd64": "macosx_12_0_x86_64",
-		"darwin/arm64": "macosx_12_0_arm64",
+		"darwin/amd64": "macosx_13_0_x86_64",
+		"darwin/arm64": "macosx_13_0_arm64",
 	} {
 		require.Equal(t, "compactor-"+releaseVersion(t)+"-py3-none-"+tag+".whl", filepath.Base(buildWheel(t, binary, platform)))
 	}
