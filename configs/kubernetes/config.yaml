@@ -21,9 +21,9 @@ data:
       # Name the mode, so that a missing secret cannot disable the claim.
       # Without PostgreSQL, use none.
       mode: advisory
-    metrics:
-      # Push metrics, because a text file would be deleted with the pod.
-      pushgateway: http://pushgateway:9091
+    # For alerts, push the metrics. A text file would be deleted with the pod.
+    # metrics:
+    #   pushgateway: http://pushgateway:9091
     # Table properties, such as history.expire.max-snapshot-age-ms, override these.
     defaults:
       expire:

@@ -32,10 +32,11 @@ func TestExamples_FailWithoutClaimSecret(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(example.config), 0o600))
 
 		// "env -i" removes any claim settings from the environment.
-		args := []string{"-i", "COMPACTOR_METRICS_PUSHGATEWAY=http://127.0.0.1:1", bin, "run", "--config", file}
+		args := []string{"-i", bin, "run", "--config", file}
 		status, out := runCommand(t, nil, "env", append(args, strings.Fields(example.flags)...)...)
 		require.Equal(t, 2, status, "%s: %s", name, out)
 		require.Contains(t, out, "is required in claim mode advisory", name)
+		require.NotContains(t, out, "publish metrics", "%s needs a Pushgateway", name)
 	}
 }
 
