@@ -70,6 +70,7 @@
 // # Results and errors
 //
 // The result of every step embeds a [Result], and is valid even with an error. Errors wrap the variables of this
-// package, such as [ErrClaimHeld], and their advice names the command's flags. Running a step again is always
-// safe, because it plans from the table's current state.
+// package, such as [ErrClaimHeld], and their advice names the command's flags. A step can be repeated, because it
+// plans from the table's current state. After [ErrAmbiguous] or [ErrIntegrity], find the cause first; see
+// docs/guides/troubleshooting.md.
 package maintenance
