@@ -24,14 +24,6 @@ import (
 	"compactor/pkg/claim"
 )
 
-// connectAddress returns the address of an engine's Spark Connect server.
-func connectAddress(t *testing.T, e *engine) string {
-	t.Helper()
-	var address string
-	require.NoError(t, e.eval(t, "result = connect()", &address))
-	return address
-}
-
 // executorFlags returns flags that make Spark's executors run `compactor work`. prefix is shell code
 // that runs first.
 func (h *harness) executorFlags(prefix string, flags ...string) []string {

@@ -4,10 +4,7 @@ package interop
 
 import (
 	"fmt"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -29,12 +26,6 @@ func (h *harness) createPartitionedTable(version string) {
 		h.spark("t", fmt.Sprintf(`INSERT INTO {t} SELECT id, concat('it\'s "', id), if(id %% 2 = 0, 'even', null) FROM range(%d, %d)`, 10*i, 10*i+10))
 	}
 	h.spark("t", "DELETE FROM {t} WHERE id IN (2, 4, 12, 25)")
-}
-
-// shellCommand returns cmd as a shell command line, including its COMPACTOR_* environment variables.
-func shellCommand(cmd *exec.Cmd) string {
-	settings := slices.DeleteFunc(cmd.Env, func(s string) bool { return !strings.HasPrefix(s, "COMPACTOR_") })
-	return strings.Join(slices.Concat([]string{"env"}, settings, cmd.Args), " ")
 }
 
 // Spark's executors run compactor on the file groups through a plain SQL statement.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -17,27 +16,7 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// spark is the Spark session that the tests share.
-var spark = newSpark("local[2]")
-
-func newSpark(master string, env ...string) *engine {
-	python, jars := testenv.SparkTools()
-	return &engine{script: "engines/spark.py", home: python, env: func(tb testing.TB) []string {
-		return append(env, "INTEROP_JARS="+testenv.ToolPath(tb, jars), "JAVA_HOME="+testenv.JavaHome(), "SPARK_LOCAL_IP=127.0.0.1", "INTEROP_MASTER="+master,
-			"INTEROP_JDBC="+testenv.ToolPath(tb, "hive-metastore"))
-	}}
-}
-
 var sparkReader = reader{"Spark", spark, "spark_rows(%q, %q)"}
-
-// spark runs statements in Spark. {t} stands for the table.
-func (h *harness) spark(table string, statements ...string) {
-	h.t.Helper()
-	for _, s := range statements {
-		s = strings.ReplaceAll(s, "{t}", "lake."+h.table(table))
-		h.run(spark, fmt.Sprintf("sql(%q)", s))
-	}
-}
 
 // allReaders returns the readers for tables that all three engines support.
 func allReaders() []reader { return []reader{duckDBReader, pyIcebergReader, sparkReader} }
