@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
 export GOFLAGS := -vet=off $(GOFLAGS)
 
-.PHONY: help demo demo-bakery build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
+.PHONY: help demo demo-bakery build check lint shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-race test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -75,15 +75,19 @@ test-short: ## Run the tests that need only Go
 
 # Linking a test binary takes longer than the tests of most packages, so "make test" covers only the command, the public
 # API and the code that writes, commits or deletes. The slowest packages come first, to keep all CPUs busy until the end.
-PACKAGES := ./cmd/compactor ./internal/engine ./pkg/... ./internal/commit ./internal/gc
-all_packages := ./cmd/compactor ./internal/testing/interop ./internal/engine ./internal/commit ./pkg/claim/... ./internal/testing/smoke ./internal/store ./...
+PACKAGES := ./cmd/compactor ./internal/engine ./pkg/... ./internal/commit ./internal/gc ./internal/step/expire ./internal/step/orphans ./internal/trash
+all_packages := ./internal/testing/interop ./cmd/compactor ./internal/engine ./internal/commit ./pkg/claim/... ./internal/testing/smoke ./internal/store ./...
 
 test: ## Test every step and the bakery on real servers, or PACKAGES=... (needs no root)
 	@scripts/setup.sh test
 	HIDE_SKIPPED=1 scripts/test.sh $(PACKAGES)
 
+test-race: ## Run the short tests of the most concurrent packages with the race detector (needs a C compiler)
+	CGO_ENABLED=1 GOGC=300 go test -race -short -timeout 30m ./internal/engine ./internal/commit ./internal/runner ./pkg/claim/...
+
 test-integration: ## Test all packages, with the slow tests and those that need more software
 	@scripts/setup.sh integration
+	@scripts/setup.sh spark
 	@scripts/setup.sh model
 	HIDE_SKIPPED=1 scripts/test.sh -tags interop $(all_packages)
 

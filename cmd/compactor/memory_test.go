@@ -108,13 +108,13 @@ func requireCompactsWithinMemory(t *testing.T, files int, mib int64) {
 
 // Compacting more data than fits in memory stays within 1.3 times --memory.
 func TestMemory_ManyFiles(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	requireCompactsWithinMemory(t, 24, 256)
 }
 
 // A group of four times --memory is sorted within 1.3 times --memory.
 func TestMemory_LargeSort(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	const files = 64
 	f, rows := newBlobFixture(t, files)
 
@@ -132,7 +132,7 @@ func TestMemory_LargeSort(t *testing.T) {
 
 // The shipped pod has no CPU limit, so it sees all cores of its node. More of them must not need more memory.
 func TestMemory_ManyCPUs(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	f, rows := newBlobFixture(t, 48)
 	for _, c := range []struct{ cpus, mib int64 }{{64, 256}, {16, 768}, {64, 1536}} {
 		f.env["GOMAXPROCS"] = fmt.Sprint(c.cpus)

@@ -210,7 +210,7 @@ func TestMemory_StaysWithinBudget(t *testing.T) {
 
 // Equality delete keys that do not fit in memory are processed in several passes.
 func TestMemory_ManyEqualityDeletes(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	const rows = 700_000
 	for i := range 3 {

@@ -23,7 +23,7 @@ const controlWindow = 5 * time.Second
 // shows that the scenario can detect the fault. Package bakery tests the database's protections
 // in the same way.
 func TestBakery_NegativeControls(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	t.Parallel()
 	c := newCluster(t, 3, 15, controlWindow)
 	for i, control := range []struct {

@@ -1,4 +1,4 @@
-//go:build (long || bench) && interop && spark
+//go:build interop
 
 package interop
 
@@ -68,6 +68,7 @@ func startExecutors(t *testing.T, cores int) string {
 // Three capped workers need at least 30 seconds to read and write 54 MiB, and each run has 10. A writer
 // inserts and deletes rows throughout, and a worker of the first run is killed.
 func TestDistributed_FinishesBacklog(t *testing.T) {
+	testenv.Integration(t)
 	testenv.CompactorBinary(t) // Build before the writer starts.
 	const workers, partitions, partitionBytes = 3, 36, 3 << 19
 	flags := []string{"--max-duration=10s", "--min-input-files=5"}

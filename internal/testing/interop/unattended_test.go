@@ -31,7 +31,7 @@ const (
 // The documented schedule is quiet on a healthy lake and loud on a broken one. The test knows only
 // compactor's reports, the bucket's listing and the engines' view of the tables.
 func TestUnattended_NinetyDays(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	s := newSimulation(t)
 	s.planBusyTables()
 	s.planRecreatedTables()

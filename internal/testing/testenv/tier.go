@@ -20,7 +20,7 @@ func Integration(tb testing.TB) {
 	}
 }
 
-// Long limits a test to "make test-long", because it is slow and a faster test covers the common case.
+// Long limits a test to "make test-long", because it is slow and a faster test covers the same guarantee.
 func Long(tb testing.TB) {
 	tb.Helper()
 	if !FullSweeps || testing.Short() {

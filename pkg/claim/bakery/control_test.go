@@ -23,7 +23,7 @@ type negativeControl struct {
 }
 
 func TestProtocol_NegativeControls(t *testing.T) {
-	testenv.Long(t)
+	testenv.Integration(t)
 	controls := []negativeControl{
 		{name: "node-local lock", function: "claim(text,text)", original: "PERFORM pg_advisory_lock(bakery._owner_key(p_table));", weakened: "NULL;", propertyHolds: oneWriterPerNode},
 		// Raising the floor blocks on the row that a concurrent ticket draw has locked. That is a
