@@ -117,7 +117,7 @@ soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
 audit: ## Check for known vulnerabilities and disallowed licenses
 	. scripts/lib.sh && GOTOOLCHAIN=$$go_toolchain go run "golang.org/x/vuln/cmd/govulncheck@$$govulncheck_version" ./cmd/compactor
 	. scripts/lib.sh && go run "github.com/google/go-licenses/v2@$$licenses_version" check ./cmd/compactor \
-		--ignore compactor --log_file=/dev/null --logtostderr=false --stderrthreshold=ERROR --allowed_licenses=Apache-2.0,BSD-2-Clause,BSD-3-Clause,GNU-All-permissive-Copying-License,ISC,MIT,MPL-2.0
+		--ignore compactor --log_file=/dev/null --logtostderr=false --stderrthreshold=ERROR --allowed_licenses=Apache-2.0,BSD-2-Clause,BSD-3-Clause,GNU-All-permissive-Copying-License,ISC,MIT,MPL-2.0,Unlicense
 
 interop: ## Test interoperability with real query and streaming engines
 	@scripts/setup.sh integration
