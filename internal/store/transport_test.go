@@ -185,3 +185,13 @@ func TestErrors_RedactSecrets(t *testing.T) {
 		})
 	}
 }
+
+func TestAzure_ReportsMissingCredentials(t *testing.T) {
+	// Limit the default chain to a source that needs no network.
+	t.Setenv("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential")
+	t.Setenv("AZURE_TENANT_ID", "")
+
+	_, err := newStore(t, store.Options{}).FS(t.Context(), nil).Size("abfss://c@acct.dfs.core.windows.net/file")
+	require.ErrorContains(t, err, "/file: no Azure credentials were found; set storage.azure")
+	require.True(t, store.IsMisconfigured(err))
+}

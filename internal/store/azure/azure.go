@@ -3,6 +3,8 @@ package azure
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -123,13 +125,30 @@ func openContainer(
 // unresponsive token server would block forever.
 func tokenCredential(o store.AzureOptions, tokenOptions azcore.ClientOptions) (azcore.TokenCredential, error) {
 	if !o.ManagedIdentity {
-		return azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: tokenOptions}) //nolint:wrapcheck // The caller names the account.
+		chain, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: tokenOptions})
+		return defaultChain{chain}, err //nolint:wrapcheck // The caller names the account.
 	}
 	opts := &azidentity.ManagedIdentityCredentialOptions{ClientOptions: tokenOptions}
 	if o.ClientID != "" {
 		opts.ID = azidentity.ClientID(o.ClientID)
 	}
 	return azidentity.NewManagedIdentityCredential(opts) //nolint:wrapcheck // The caller names the account.
+}
+
+// defaultChain replaces the SDK's list of every place that has no credentials with advice.
+type defaultChain struct{ chain azcore.TokenCredential }
+
+func (c defaultChain) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
+	token, err := c.chain.GetToken(ctx, o)
+	_, isRejected := errors.AsType[*azidentity.AuthenticationFailedError](err)
+	if err != nil && ctx.Err() == nil && !isRejected {
+		return token, &store.Error{
+			Err:       errors.New("no Azure credentials were found"),
+			Advice:    "set storage.azure.account_name with account_key or sas_token, use a managed identity, or run az login",
+			StoreWide: true,
+		}
+	}
+	return token, err //nolint:wrapcheck // A wrapper passes errors through.
 }
 
 // storageHost matches the storage hosts of Azure's public and national clouds and of OneLake,

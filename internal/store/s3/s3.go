@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go/logging"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
@@ -117,6 +118,7 @@ func LoadAWSConfig(ctx context.Context, o store.S3Options) (aws.Config, error) {
 	loadOptions := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(credentialClient),
 		config.WithEndpointCredentialOptions(func(eo *endpointcreds.Options) { eo.HTTPClient = credentialClient }),
+		config.WithLogger(logging.Nop{}), // The default writes plain text to stderr.
 		config.WithRegion(o.Region),
 		config.WithSharedConfigProfile(o.Profile),
 	}
