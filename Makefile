@@ -82,7 +82,8 @@ test: ## Test every step and the bakery on real servers, or PACKAGES=... (needs 
 	@scripts/setup.sh test
 	HIDE_SKIPPED=1 scripts/test.sh $(PACKAGES)
 
-test-race: ## Run the short tests of the most concurrent packages with the race detector (needs a C compiler)
+test-race: ## Run the short tests of the most concurrent packages with the race detector
+	@scripts/setup.sh integration
 	CGO_ENABLED=1 GOGC=300 go test -race -short -timeout 30m ./internal/engine ./internal/commit ./internal/runner ./pkg/claim/...
 
 test-integration: ## Test all packages, with the slow tests and those that need more software
