@@ -114,8 +114,8 @@ func TestOrphans_MemoryWithMillionObjects(t *testing.T) {
 	require.Equal(t, listingPages*oldObjectsPerPage, step.Orphans.Deleted)
 	require.Equal(t, listingPages*(objectsPerPage-oldObjectsPerPage), step.Orphans.Kept.TooRecent)
 	require.EqualValues(t, listingPages*oldObjectsPerPage, c.copies.Load())
-	chunks := listingPages*oldObjectsPerPage/2048 + 1
-	require.LessOrEqual(t, int(c.deletes.Load()), 3*chunks, "a chunk of 2 GiB has 2,048 objects, and a request deletes up to 1,000")
+	// The orphans form 195 chunks of 2 GiB with 2,048 objects each, and one chunk of 640.
+	require.EqualValues(t, 195*3+1, c.deletes.Load(), "each request deletes up to 1,000 objects of a chunk")
 	t.Logf("largest resident set: %d MiB", peak>>20)
 	require.Less(t, peak, int64(512<<20))
 	require.NotEmpty(t, tabletest.Rows(t, f.load()))
