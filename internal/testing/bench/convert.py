@@ -88,7 +88,7 @@ def compare(version, scratch):
     baseline = None
     for title, flags in {"Rewrite": ["--rewrite-all"], "Convert": CONVERT, "Convert, `--verify`": [*CONVERT, "--verify"]}.items():
         results, steps, metadata = zip(*(compact(catalog_file, flags, scratch) for _ in range(tpch.RUNS)))
-        if title != "Rewrite" and not steps[0].get("equality_delete_files_converted"):
+        if "--rewrite-deletes" in flags and not steps[0].get("equality_delete_files_converted"):
             raise tools.WrongResult(f"nothing was converted: {steps[0]['reason']}")
 
         result = tpch.median(results)
