@@ -21,7 +21,8 @@
 // Every node publishes its own rows (publication "bakery") and subscribes to every other node. The
 // subscription of node s to node p and the slot on p that feeds it are both named
 // bakery_<mesh>_<s>_from_<p>, where s and p are node numbers. A node is a database, and several
-// nodes may share a server.
+// nodes may share a server. If Spock replicates that database, it must not copy the bakery's schema or
+// rows, so this package turns automatic DDL replication off in its sessions.
 //
 // # Membership
 //

@@ -44,6 +44,11 @@ const SearchPath = "pg_catalog, pg_temp"
 const disableTimeoutsSQL = `SELECT set_config(name, '0', false) FROM pg_settings
  WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')`
 
+// disableDDLReplicationSQL keeps the session's DDL on its node. Spock's automatic DDL replication would run it
+// on the other nodes too, and would then replicate the rows of the new tables, including the node's identity.
+// Without Spock, the setting has no effect.
+const disableDDLReplicationSQL = "SET spock.enable_ddl_replication = off"
+
 // connect opens a session and reads the node's state. It returns a *CheckError if access is denied,
 // or if the session is not dedicated.
 func connect(ctx context.Context, n Node) (*member, error) {
@@ -80,7 +85,7 @@ func (m *member) prepare(ctx context.Context) error {
 			Text:   "connection pooler detected; claims need a dedicated session",
 			Remedy: "connect directly, or set claim.pooler to session if the pooler runs in session mode."}}}
 	}
-	return m.exec(ctx, "prepare session", "SET search_path = "+SearchPath+"; "+disableTimeoutsSQL)
+	return m.exec(ctx, "prepare session", "SET search_path = "+SearchPath+"; "+disableDDLReplicationSQL+"; "+disableTimeoutsSQL)
 }
 
 // close closes the session and ignores errors.

@@ -90,7 +90,8 @@ func checkNotObsolete(version int) error {
 
 // Migrate creates the roles and applies the pending steps in one transaction. It returns the schema
 // versions before and after. It is idempotent and safe to run concurrently. Open claims stay valid,
-// but may block until the transaction ends.
+// but may block until the transaction ends. If Spock replicates the database, turn
+// spock.enable_ddl_replication off in the session first, as [Install] does.
 func Migrate(ctx context.Context, conn *pgx.Conn, steps []Migration) (from, to int, err error) {
 	roles, err := sqlFiles.ReadFile("sql/roles.sql")
 	if err != nil {
