@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize/english"
@@ -44,30 +45,78 @@ func (e *examination) add(s Severity, code, remedy, format string, args ...any) 
 // member name.
 const LocalNode = "here"
 
+// Diagnosis is the result of examining one node.
+type Diagnosis struct {
+	// Findings is empty if the node is healthy and all its peers respond.
+	Findings []Finding
+	// Err is why the checks could not be completed, or nil.
+	Err error
+}
+
 // Examine diagnoses one node. No findings means that the node is healthy and all its peers respond.
-// Run it on every node, because each node sees only its own side of a link.
+// Each node sees only its own side of a link, so use [ExamineAll] for a mesh.
 //
 // It writes only a temporary request to the peers, and requires the bakery_owner role. An error
 // means that the checks could not be completed. It is safe to retry.
 func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
-	m, err := connect(ctx, n)
-	if checkErr, ok := errors.AsType[*CheckError](err); ok {
-		return checkErr.Findings, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer m.close(ctx)
+	d := ExamineAll(ctx, []Node{n}, l)[0]
+	return d.Findings, d.Err
+}
 
+// ExamineAll is like Examine for several nodes, and returns a diagnosis for each, in order. It also reports
+// nodes that have the same identity.
+func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
+	diagnoses := make([]Diagnosis, len(nodes))
+	members := make([]*member, len(nodes))
+
+	// The nodes are contacted concurrently, because an unreachable node is slow to time out.
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() { members[i], diagnoses[i].Err = connect(ctx, n) })
+	}
+	wg.Wait()
+	reachable := slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m == nil })
+
+	for i, m := range members {
+		d := &diagnoses[i]
+		if checkErr, ok := errors.AsType[*CheckError](d.Err); ok {
+			*d = Diagnosis{Findings: checkErr.Findings}
+		}
+		if m == nil {
+			continue
+		}
+
+		// The other checks would describe whichever node was copied.
+		copied, isCopied := m.checkIdentity(reachable)
+		if isCopied {
+			d.Findings = []Finding{copied}
+			m.close(ctx)
+			continue
+		}
+
+		examined := *m // An examination renames its node, while this loop still compares the names.
+		wg.Go(func() {
+			defer examined.close(ctx)
+			d.Findings, d.Err = examine(ctx, &examined, l)
+		})
+	}
+	wg.Wait()
+	return diagnoses
+}
+
+// examine runs the checks that need only one node.
+func examine(ctx context.Context, m *member, l Thresholds) ([]Finding, error) {
 	e := &examination{member: m, thresholds: l.withDefaults(), silent: map[string]bool{}}
 	if !m.installed || !m.joined {
 		e.add(Error, "not_installed", "compactor claim install", "the database is not a node of a mesh")
 		return e.findings, nil
 	}
+
+	given := m.Name
 	e.Name = m.memberName
-	if n.Name != m.memberName && n.Name != LocalNode {
-		e.add(Error, "other_node", "correct the connection string or the name",
-			"the connection string of node %s points to node %s; node %s was not checked", n.Name, m.memberName, n.Name)
+	if given != m.memberName && given != LocalNode {
+		e.add(Error, "other_node", "correct the connection string or the name; if both are right, list every node with --peer to look for a copy.",
+			"the connection string of node %s points to node %s; node %s was not checked", given, m.memberName, given)
 	}
 
 	// Override unsupported role and database defaults so that the checks can run. They are still

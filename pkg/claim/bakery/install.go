@@ -149,6 +149,9 @@ func (in *installer) check(ctx context.Context) error {
 			return err
 		}
 		failed = append(failed, denied...)
+		if copied, ok := m.checkIdentity(in.members); ok {
+			failed = append(failed, copied)
+		}
 
 		settings, err := m.checkSettings(ctx, len(in.members)-1)
 		if err != nil {

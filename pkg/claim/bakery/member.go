@@ -14,10 +14,11 @@ type member struct {
 	Node
 	conn *pgx.Conn
 
-	version    int  // server_version_num.
-	superuser  bool // The installing role is a superuser; set by checkPrivileges.
-	installed  bool // The bakery schema exists.
-	joined     bool // The node has a number, a name and a state.
+	database   string // Distinguishes the database from all others, including its copies.
+	version    int    // server_version_num.
+	superuser  bool   // The installing role is a superuser; set by checkPrivileges.
+	installed  bool   // The bakery schema exists.
+	joined     bool   // The node has a number, a name and a state.
 	mesh       string
 	id         int
 	state      string
@@ -96,8 +97,9 @@ func (m *member) close(ctx context.Context) {
 }
 
 func (m *member) reload(ctx context.Context) error {
-	err := m.conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int, to_regclass('bakery.self') IS NOT NULL").
-		Scan(&m.version, &m.installed)
+	const serverSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || current_database(),
+       current_setting('server_version_num')::int, to_regclass('bakery.self') IS NOT NULL`
+	err := m.conn.QueryRow(ctx, serverSQL).Scan(&m.database, &m.version, &m.installed)
 	if err != nil {
 		return fmt.Errorf("read version of node %s: %w", m.Name, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -57,22 +56,14 @@ func claimDoctor(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 		return nil, err
 	}
 
-	// Check the nodes concurrently, because an unreachable node is slow to time out.
-	rep := DoctorReport{Nodes: make([]nodeReport, len(nodes))}
-	var wg sync.WaitGroup
-	for i, n := range nodes {
-		wg.Go(func() {
-			r := nodeReport{Node: n.Name, Findings: []bakery.Finding{}}
-			found, err := bakery.Examine(c.Context, n, limits)
-			r.Findings = append(r.Findings, found...)
-			r.err = err
-			if err != nil {
-				r.Error = err.Error()
-			}
-			rep.Nodes[i] = r
-		})
+	var rep DoctorReport
+	for i, d := range bakery.ExamineAll(c.Context, nodes, limits) {
+		r := nodeReport{Node: nodes[i].Name, Findings: append([]bakery.Finding{}, d.Findings...), err: d.Err}
+		if d.Err != nil {
+			r.Error = d.Err.Error()
+		}
+		rep.Nodes = append(rep.Nodes, r)
 	}
-	wg.Wait()
 
 	worst := rep.outcome()
 	rep.Healthy = worst == nil

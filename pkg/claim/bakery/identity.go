@@ -1,0 +1,31 @@
+package bakery
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize/english"
+)
+
+// checkIdentity returns a finding if other databases among members have the identity of m. That happens when
+// replication or a restored backup copies bakery.self. Writers on those databases do not exclude each other.
+func (m *member) checkIdentity(members []*member) (Finding, bool) {
+	var names []string
+	isCopied := false
+	for _, other := range members {
+		hasSameIdentity := m.joined && other.joined && other.mesh == m.mesh && other.id == m.id && other.memberName == m.memberName
+		if hasSameIdentity {
+			names = append(names, other.Name)
+			isCopied = isCopied || other.database != m.database
+		}
+	}
+	if !isCopied {
+		return Finding{}, false
+	}
+
+	return Finding{
+		Severity: Error, Code: "same_identity", Node: m.Name,
+		Text: fmt.Sprintf("nodes %s are different databases that each identify as node %s, so their claims do not exclude each other; "+
+			"replication such as Spock's, or a restore, has copied the bakery", english.WordSeries(names, "and"), m.memberName),
+		Remedy: "stop the writers, run compactor claim uninstall --force on every node, and then compactor claim install.",
+	}, true
+}
