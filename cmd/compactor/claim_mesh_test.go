@@ -273,7 +273,7 @@ func testInstallAddsNodes(t *testing.T, m *meshFixture) {
 	planned := m.install(3, "--dry-run")
 
 	doc := m.install(3)
-	require.Equal(t, []string{"n2", "n3"}, doc.Upgraded)
+	require.Empty(t, doc.Upgraded, "new nodes had no schema to upgrade")
 	require.Equal(t, []string{"n2", "n3"}, doc.Added)
 	require.EqualValues(t, 3, doc.Membership)
 	require.Equal(t, planned.Added, doc.Added, "the result must match the dry run")

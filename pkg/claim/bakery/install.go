@@ -15,7 +15,7 @@ import (
 type Report struct {
 	// Advice lists setting changes that are recommended but not required.
 	Advice []Finding
-	// Upgraded lists the nodes whose schema changed. Added lists the new members, in order.
+	// Upgraded lists the nodes that had an older schema. Added lists the new members, in order.
 	Upgraded, Added []string
 	// Changed lists what Install repaired or changed on the existing members, other than the schema.
 	Changed []Change
@@ -258,8 +258,6 @@ func (in *installer) planUpgrade(context.Context) (actions []action, _ error) {
 			upgrade.describe(m, "create the roles bakery_owner and bakery_writer where they are missing, and schema bakery (version %d)", to)
 		} else if from < to {
 			upgrade.describe(m, "migrate schema bakery from version %d to %d", from, to)
-		}
-		if from < to {
 			in.report.Upgraded = append(in.report.Upgraded, m.Name)
 		}
 		actions = append(actions, upgrade)
