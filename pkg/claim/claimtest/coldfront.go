@@ -32,6 +32,8 @@ type ColdFront struct {
 	// ctx is canceled when the test ends.
 	ctx context.Context
 	wg  sync.WaitGroup
+	// peer is nil on a single node.
+	peer *peer
 }
 
 // InstallColdFront installs a single-node fake, in which claims are local advisory locks. The DSN
@@ -59,6 +61,7 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	c.Set(tb, "snowflake.node", "1")
 	c.Set(tb, "coldfront.loopback_dsn", dsn)
 
+	c.peer = &peer{conn: c.connect(tb), claims: map[string][]*peerClaim{}}
 	listener := c.connect(tb)
 	if _, err := listener.Exec(c.ctx, "LISTEN double_claim; LISTEN double_release"); err != nil {
 		tb.Fatalf("listen for claims and releases: %v", err)
@@ -66,6 +69,16 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 
 	c.wg.Go(func() { c.serve(listener) })
 	return c
+}
+
+// Grants returns the privileges that the ColdFront guide lists for this kind of installation, each as the SQL
+// between GRANT and TO.
+func (c *ColdFront) Grants() []string {
+	grants := []string{"USAGE ON SCHEMA coldfront", "SELECT ON coldfront.tiered_views, coldfront.storage_secret"}
+	if c.peer != nil {
+		grants = append(grants, "SELECT ON coldfront.claims", "USAGE ON SCHEMA snowflake")
+	}
+	return grants
 }
 
 // Set sets a configuration parameter for new sessions of the database.
@@ -131,40 +144,7 @@ func (c *ColdFront) Configure(tb testing.TB, catalogURI, warehouse string, s3 S3
 // S3 is an object store with static credentials. Endpoint is a host and port.
 type S3 struct{ Endpoint, Region, KeyID, Secret string }
 
-// ClaimOnPeer inserts a claim for a writer on node 2 and returns its ticket. That writer holds the
-// table unless node 1 has an earlier claim. Its arrival removes node 1's abandoned claims on the table.
-func (c *ColdFront) ClaimOnPeer(tb testing.TB, ref string) int64 {
-	tb.Helper()
-	conn := c.connect(tb)
-	defer closeConn(conn)
-
-	var ticket int64
-	err := conn.QueryRow(c.ctx, `WITH abandoned AS (
-	DELETE FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 1
-	   AND pg_try_advisory_xact_lock(hashtext('coldfront_iceberg:' || $1)))
-INSERT INTO coldfront.claims SELECT $1, snowflake.mint(2) RETURNING ticket`, ref).Scan(&ticket)
-	if err != nil {
-		tb.Fatalf("insert claim of node 2: %v", err)
-	}
-	return ticket
-}
-
-// ReleaseOnPeer releases node 2's claims on the table and acknowledges the claims waiting for them.
-func (c *ColdFront) ReleaseOnPeer(tb testing.TB, ref string) {
-	tb.Helper()
-	conn := c.connect(tb)
-	defer closeConn(conn)
-
-	_, err := conn.Exec(c.ctx, "DELETE FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 2", ref)
-	if err == nil {
-		err = ackClaims(c.ctx, conn, ref)
-	}
-	if err != nil {
-		tb.Fatalf("release %s on node 2: %v", ref, err)
-	}
-}
-
-// Claims returns the tickets of all claims on the table ref, in ascending order.
+// Claims returns the tickets that node 1 has for the table ref, in ascending order.
 func (c *ColdFront) Claims(tb testing.TB, ref string) []int64 {
 	tb.Helper()
 	conn := c.connect(tb)
@@ -191,12 +171,7 @@ func (c *ColdFront) connect(tb testing.TB) *pgx.Conn {
 // serve simulates node 2 and the extension's end-of-transaction callback.
 func (c *ColdFront) serve(listener *pgx.Conn) {
 	defer closeConn(listener)
-
-	peer, err := pgx.Connect(c.ctx, c.dsn)
-	if err != nil {
-		return
-	}
-	defer closeConn(peer)
+	defer c.peer.close()
 
 	for {
 		n, err := listener.WaitForNotification(c.ctx)
@@ -207,7 +182,7 @@ func (c *ColdFront) serve(listener *pgx.Conn) {
 			c.wg.Go(func() { c.releaseAtTransactionEnd(n.Payload) })
 			continue
 		}
-		if err := ackClaims(c.ctx, peer, n.Payload); err != nil {
+		if err := c.peer.do(func() error { return c.peer.ack(c.ctx, n.Payload) }); err != nil {
 			return
 		}
 	}
@@ -226,20 +201,6 @@ func (c *ColdFront) releaseAtTransactionEnd(ticket string) {
 	}
 	// This fails only when the test has ended, and the database is then dropped anyway.
 	_, _ = conn.Exec(c.ctx, "DELETE FROM coldfront.claims WHERE ticket = $1", ticket)
-}
-
-// ackClaims writes node 2's acks for every claim on the table that no claim of node 2 precedes.
-func ackClaims(ctx context.Context, conn *pgx.Conn, ref string) error {
-	_, err := conn.Exec(ctx, `INSERT INTO coldfront.claim_acks
-SELECT c.ticket, 'n2', c.iceberg_table FROM coldfront.claims c
- WHERE c.iceberg_table = $1 AND snowflake.get_node(c.ticket) = 1
-   AND NOT EXISTS (SELECT FROM coldfront.claims o
-                    WHERE o.iceberg_table = $1 AND snowflake.get_node(o.ticket) = 2 AND o.ticket < c.ticket)
-ON CONFLICT DO NOTHING`, ref)
-	if err != nil {
-		return fmt.Errorf("acknowledge claims on %s: %w", ref, err)
-	}
-	return nil
 }
 
 func closeConn(conn *pgx.Conn) {

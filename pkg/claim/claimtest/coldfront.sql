@@ -4,6 +4,7 @@
 --   * On a mesh, a second session writes the claim row, so the row commits
 --     immediately and outlives a canceled statement.
 --   * The wait for peers has no timeout. Node 2 acks only if it has no earlier claim.
+--   * Node 2 skips node 1 once that has applied no changes for a while; see peer.go.
 --   * The release is scheduled only when the claim function returns, so a session
 --     that ends earlier leaves its row behind. No function removes a row on request.
 --   * The next claim on the table, from either node, removes such a row.
