@@ -51,6 +51,10 @@ type AcquireOptions struct {
 	// OnWait, if set, receives progress about once a second. It may be called from another
 	// goroutine, but never concurrently or after Acquire has returned. It must not block.
 	OnWait func(Waiting)
+	// KeepRecent keeps [Claim.IsRecent] true for as long as the other nodes of a ColdFront mesh respond. From the
+	// start of the wait, it claims an unused name about once a second, over a second connection. It has no effect
+	// on a single node or in other modes.
+	KeepRecent bool
 }
 
 // Waiting describes a wait in progress.
@@ -77,6 +81,7 @@ type Claim struct {
 	cancel     context.CancelCauseFunc
 	keeper     *keeper
 	contended  []contentionCheck
+	acks       *ackClock // nil except on a ColdFront mesh
 	untrack    func(*Claim)
 }
 
@@ -93,9 +98,19 @@ func (c *Claim) Context() context.Context { return c.ctx }
 // It returns a *LostError if the claim is lost, in which case the claim's context is canceled too.
 // If ctx is done first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and
 // Verify may be called again.
+//
+// On a ColdFront mesh, Verify consults only the local node. Check [Claim.IsRecent] as well.
 func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
 	return c.keeper.verify(ctx)
 }
+
+// IsRecent reports whether the other nodes have acknowledged the claim recently enough for a commit. It is always
+// true, except on a ColdFront mesh. There, a node that seems silent is skipped without being told, and a writer on
+// another node can then hold the table too.
+//
+// It is false if the wait took longer than Timing.AckAge, or once that time has passed since the grant, but see
+// AcquireOptions.KeepRecent. It then stays false: release the claim, acquire it again and reload the table. It does no I/O.
+func (c *Claim) IsRecent() bool { return c.acks == nil || c.acks.remaining() >= 0 }
 
 // Contended reports whether another writer may be waiting for the claim. It returns false only on
 // evidence that nobody waits, and always in mode none. If the mode cannot tell, it returns true, along
@@ -129,6 +144,9 @@ func (c *Claim) Contended(ctx context.Context) (bool, error) {
 func (c *Claim) Release(ctx context.Context) error {
 	err := c.keeper.release(ctx)
 	c.cancel(errReleased)
+	if c.acks != nil {
+		c.acks.stop()
+	}
 	c.untrack(c)
 	return err
 }

@@ -44,6 +44,7 @@ type grant struct {
 	started   time.Time
 	lease     lease
 	contended []contentionCheck // one for each lock
+	acks      *ackClock         // nil except on a ColdFront mesh
 	expires   bool
 	term      time.Duration
 	// renewedAt is when the lease was last known to be valid, if that was before the grant.
@@ -57,7 +58,7 @@ func (r *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, erro
 	c := &Claim{
 		key: g.key, mode: g.mode, reference: g.reference, ticket: g.ticket,
 		waited: now.Sub(g.started), acquiredAt: now,
-		ctx: workCtx, cancel: cancel, contended: g.contended, untrack: r.untrack,
+		ctx: workCtx, cancel: cancel, contended: g.contended, acks: g.acks, untrack: r.untrack,
 	}
 
 	k, err := startKeeper(ctx, keeperConfig{

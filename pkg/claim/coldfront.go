@@ -49,6 +49,7 @@ const (
 type coldFrontClaimer struct {
 	claimSet
 	server *pgServer
+	onMesh bool // when it was opened
 }
 
 // openColdFront checks the server, the grants and the mesh settings.
@@ -59,8 +60,9 @@ func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 	}
 
 	var info serverInfo
+	var mesh coldFrontMesh
 	err = server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		if info, _, err = server.checkColdFront(ctx, conn); err != nil {
+		if info, mesh, err = server.checkColdFront(ctx, conn); err != nil {
 			return err
 		}
 		_, err = server.registeredReferences(ctx, conn)
@@ -73,7 +75,7 @@ func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 	if info.pooled {
 		server.cfg.Logger.Warn().Str("postgres", server.address).Msg("connection pooler detected; claims require session or transaction pooling")
 	}
-	return &coldFrontClaimer{server: server}, nil
+	return &coldFrontClaimer{server: server, onMesh: mesh.enabled}, nil
 }
 
 // checkColdFront inspects a session and fails if its claims would not exclude all other writers.
@@ -137,7 +139,18 @@ func (c *coldFrontClaimer) Close() error {
 	return c.claimSet.Close()
 }
 
-func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
+func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (_ *Claim, err error) {
+	// The pings start before the wait, because a peer can skip this node between its ack and the grant.
+	acks := newAckClock(c.server.cfg)
+	if opts.KeepRecent && c.onMesh {
+		acks.startPings(ctx, func(ctx context.Context) error { return c.ping(ctx, key) })
+	}
+	defer func() {
+		if err != nil {
+			acks.stop()
+		}
+	}()
+
 	started := c.server.cfg.Now()
 	conn, err := c.server.connect(ctx)
 	if err != nil {
@@ -158,11 +171,18 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 		return nil, acquireError(ctx, key, err)
 	}
 
-	return c.adopt(ctx, c.server.cfg, grant{
+	g := grant{
 		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
 		contended: []contentionCheck{held.contentionCheck(c.server)},
-	})
+	}
+	if held.onMesh {
+		acks.recordGrant()
+		g.acks = acks
+	} else {
+		acks.stop()
+	}
+	return c.adopt(ctx, c.server.cfg, g)
 }
 
 // coldFrontClaim identifies a claim that was requested from ColdFront.

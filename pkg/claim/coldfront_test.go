@@ -29,6 +29,12 @@ func meshGrants() []string {
 	return append(writerGrants(), "USAGE ON SCHEMA snowflake", "USAGE ON SCHEMA spock", "SELECT ON TABLE coldfront.claims")
 }
 
+// documentedRole returns the DSN of a new role that has exactly the grants in the ColdFront guide.
+func documentedRole(tb testing.TB, db *testenv.Database, fake *claimtest.ColdFront) string {
+	tb.Helper()
+	return db.Role(tb, "maintenance", fake.Grants()...)
+}
+
 func TestColdFront_SingleNodeLockKey(t *testing.T) {
 	db := testenv.Postgres(t)
 	claimtest.InstallColdFront(t, db.DSN)

@@ -6,7 +6,8 @@
 //
 //  1. Call [Open] once, and [Claimer.Acquire] before loading the table.
 //  2. Do the work under [Claim.Context], which is canceled if the claim is lost.
-//  3. Call [Claim.Verify], and commit before the deadline that it returns.
+//  3. Call [Claim.Verify], and commit before the deadline that it returns. If [Claim.IsRecent] is false,
+//     release the claim instead, and start again.
 //  4. Call [Claim.Release] on every exit path, after the commit has returned.
 //
 // A writer with long work can poll [Claim.Contended], and release the claim early if another waits.
@@ -50,8 +51,8 @@
 // # Guarantees
 //
 //   - The authority never grants two claims with the same key and mode at the same time (but see
-//     [DeadPeerEscape]). A holder detects a revoked claim within one lease, and no later than its
-//     next Verify.
+//     [DeadPeerEscape] and [Claim.IsRecent]). A holder detects a revoked claim within one lease, and no
+//     later than its next Verify.
 //   - When a claim is lost, its context is canceled with a [*LostError] as the cause.
 //   - When Acquire returns an error, nothing is held or queued.
 //   - Release ignores the cancellation of its context, and is bounded by Timing.Release.
@@ -79,6 +80,7 @@
 //	standby, pooler, bad TLS,      *SetupError from Open      -
 //	missing grant or mesh setting
 //	no majority (bakery mode)      lost after half a window   on Release, or at Verify's deadline
+//	node is skipped (ColdFront)    IsRecent is false          on other nodes, after 10 to 15s
 //	lock file removed (file mode)  lost within 5s             immediately
 //
 // # Modes
@@ -91,6 +93,7 @@
 // claims every reference in coldfront.tiered_views that names the table, ignoring quotes and case.
 // On a mesh, a canceled wait may leave a claim row, which ColdFront removes when the table is next
 // claimed. Betas of ColdFront do not remove that row, so they are supported only without a mesh.
+// ColdFront treats a silent node as crashed, so only a recent claim is known to be exclusive on a mesh.
 //
 // [ModeBakery] runs a variant of Lamport's bakery algorithm on a mesh of plain PostgreSQL nodes. A
 // writer first queues for a node-local lock. It then inserts a row with a numbered ticket, which

@@ -40,6 +40,9 @@ func Example() {
 	if err != nil {
 		panic(err) // The claim may be lost, so do not commit.
 	}
+	if !held.IsRecent() {
+		return // This happens only on a ColdFront mesh. Acquire the claim again, and reload the table.
+	}
 	commitCtx, cancel := context.WithDeadline(held.Context(), deadline)
 	defer cancel()
 
