@@ -26,17 +26,17 @@ func (f *fixture) usePostgresVariables(dsn string) {
 }
 
 // coldFrontRole returns the DSN of a role that has the grants listed in the guide.
-func (f *fixture) coldFrontRole() string {
-	return f.db.Role(f.t, "maintenance", "USAGE ON SCHEMA coldfront", "SELECT ON coldfront.tiered_views, coldfront.storage_secret")
+func (f *fixture) coldFrontRole(fake *claimtest.ColdFront) string {
+	return f.db.Role(f.t, "maintenance", fake.Grants()...)
 }
 
 func TestColdFrontServer_PostgresVariables(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	f, _ := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
+	f, fake := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
 	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
 	rows := tabletest.Rows(t, tbl)
-	f.usePostgresVariables(f.coldFrontRole())
+	f.usePostgresVariables(f.coldFrontRole(fake))
 	f.env["AWS_ACCESS_KEY_ID"], f.env["AWS_SECRET_ACCESS_KEY"] = "another", "program"
 
 	r := f.start("--table", f.unqualifiedName()).result(time.Minute)
@@ -60,7 +60,7 @@ func TestColdFrontServer_EveryCommandHidesSecrets(t *testing.T) {
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
-	dsn := f.coldFrontRole()
+	dsn := f.coldFrontRole(fake)
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
 	password, _ := u.User.Password()
@@ -226,7 +226,7 @@ func TestColdFrontServer_AdoptedTableOnMesh(t *testing.T) {
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
 	ref := f.claimKey().ColdFront("")
 	fake.Register(t, view[0], view[1], ref)
-	f.usePostgresVariables(f.coldFrontRole())
+	f.usePostgresVariables(f.coldFrontRole(fake))
 
 	// The wait for a writer on another node ends on a timeout and on SIGTERM.
 	fake.ClaimOnPeer(t, ref)
@@ -263,7 +263,7 @@ func TestColdFrontServer_LeavesReadOnlyTable(t *testing.T) {
 	fake.Exec(t, "DELETE FROM coldfront.tiered_views")
 	fake.Register(t, "app", "adopted", "ice."+strings.ToUpper(f.name()))
 	fake.Exec(t, "UPDATE coldfront.tiered_views SET is_writable = false")
-	dsn := f.coldFrontRole()
+	dsn := f.coldFrontRole(fake)
 	file := filepath.Join(t.TempDir(), "policy.yaml")
 	run := func(policy string, args ...string) string {
 		t.Helper()
@@ -292,7 +292,7 @@ func TestColdFrontServer_DoctorReportsRejectedClaim(t *testing.T) {
 	t.Parallel()
 	f, fake := newColdFrontNode(t, claimtest.InstallColdFrontMesh)
 	f.create()
-	args := []string{"doctor", "--dsn", f.coldFrontRole(), f.name()}
+	args := []string{"doctor", "--dsn", f.coldFrontRole(fake), f.name()}
 	require.Contains(t, f.compactor(args...).stdout, "claims can be acquired")
 
 	fake.Exec(t, `CREATE OR REPLACE FUNCTION coldfront._claim_iceberg_lock(p_iceberg_table text) RETURNS bigint

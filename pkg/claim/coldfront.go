@@ -123,10 +123,15 @@ func (s *pgServer) grantSQL(privileges ...string) string {
 	return strings.Join(statements, "; ")
 }
 
+func isPermissionDenied(err error) bool {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pgErr.Code == insufficientPrivilege
+}
+
 // queryError describes a failed query. If permission was denied, it returns a *SetupError that names
 // the privileges that the query requires.
 func (s *pgServer) queryError(err error, action string, privileges ...string) error {
-	if pgErr, ok := errors.AsType[*pgconn.PgError](err); ok && pgErr.Code == insufficientPrivilege {
+	if isPermissionDenied(err) {
 		return &SetupError{What: "the role may not " + action, Where: s.address, Hint: s.grantSQL(privileges...), Err: err}
 	}
 	return fmt.Errorf("%s at PostgreSQL %s: %w", action, s.address, err)
@@ -327,7 +332,7 @@ func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m co
 func (s *pgServer) classifyColdFront(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case ok && pgErr.Code == insufficientPrivilege:
+	case isPermissionDenied(err):
 		return &SetupError{What: "ColdFront's claim function lacks a required privilege", Where: s.address, Hint: "grant that privilege to the role", Err: err}
 	case ok && pgErr.Code == raiseException:
 		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Hint: cmp.Or(pgErr.Hint, "correct ColdFront's mesh setup; its own writes fail in the same way"), Err: err}

@@ -84,7 +84,14 @@ func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, 
 		state.Detail = "waiting for other nodes; the role may not read coldfront.claims"
 		return state, nil //nolint:nilerr // Detail reports the failure.
 	}
-	return describeMeshWait(ctx, sideConn, ref, ticket, state), nil
+
+	// The wait goes on if either query fails; its description is only less complete.
+	var node, other int64
+	if err := sideConn.QueryRow(ctx, meshHolderSQL, ref, ticket).Scan(&node, &other); err == nil {
+		state.Holder = "node " + strconv.FormatInt(node, 10) + " (ticket " + strconv.FormatInt(other, 10) + ")"
+	}
+	state.Detail, _, _ = describeAcks(ctx, sideConn, ticket)
+	return state, nil
 }
 
 const (
@@ -100,15 +107,18 @@ const (
    AND NOT EXISTS (SELECT FROM coldfront.claim_acks a WHERE a.ticket = $1::bigint AND a.ack_from_name = n.node_name)`
 )
 
-// describeMeshWait adds the holding node and the missing acks to the state, if they are readable.
-func describeMeshWait(ctx context.Context, sideConn *pgx.Conn, ref string, ticket int64, state waitState) waitState {
-	var node, other int64
-	if err := sideConn.QueryRow(ctx, meshHolderSQL, ref, ticket).Scan(&node, &other); err == nil {
-		state.Holder = "node " + strconv.FormatInt(node, 10) + " (ticket " + strconv.FormatInt(other, 10) + ")"
-	}
+// describeAcks names the nodes that have not acknowledged a ticket. If the role may not read the acks, the detail is
+// empty and isComplete is false.
+func describeAcks(ctx context.Context, conn *pgx.Conn, ticket int64) (detail string, isComplete bool, _ error) {
 	var missing string
-	if err := sideConn.QueryRow(ctx, meshMissingAcksSQL, ticket).Scan(&missing); err == nil && missing != "" {
-		state.Detail = "no ack yet from " + missing
+	err := conn.QueryRow(ctx, meshMissingAcksSQL, ticket).Scan(&missing)
+	switch {
+	case isPermissionDenied(err):
+		return "", false, nil
+	case err != nil:
+		return "", false, fmt.Errorf("read the acks of ticket %d: %w", ticket, err)
+	case missing != "":
+		return "no ack yet from " + missing, false, nil
 	}
-	return state
+	return "", true, nil
 }

@@ -73,7 +73,7 @@ func TestColdFront_ClaimsEverySpelling(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			db := testenv.Postgres(t)
 			fake := install(t, db.DSN)
-			c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Timing: fastTiming()})
+			c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake), Timing: fastTiming()})
 			refs := []string{`ice.sales.orders`, `"ice"."sales"."Orders"`}
 			for i, ref := range refs {
 				fake.Register(t, "public", fmt.Sprint("view", i), ref)

@@ -24,21 +24,22 @@ func writerGrants() []string {
 	return []string{"USAGE ON SCHEMA coldfront", "SELECT ON TABLE coldfront.tiered_views"}
 }
 
-// meshGrants adds the privileges needed to read the claims of a mesh.
-func meshGrants() []string {
-	return append(writerGrants(), "USAGE ON SCHEMA snowflake", "USAGE ON SCHEMA spock", "SELECT ON TABLE coldfront.claims")
-}
-
 // documentedRole returns the DSN of a new role that has exactly the grants in the ColdFront guide.
 func documentedRole(tb testing.TB, db *testenv.Database, fake *claimtest.ColdFront) string {
 	tb.Helper()
 	return db.Role(tb, "maintenance", fake.Grants()...)
 }
 
+// ackReaderRole is like documentedRole, with the grants that the guide lists for reading the acks.
+func ackReaderRole(tb testing.TB, db *testenv.Database, fake *claimtest.ColdFront) string {
+	tb.Helper()
+	return db.Role(tb, "reader", append(fake.Grants(), "USAGE ON SCHEMA spock", "SELECT ON coldfront.claim_acks, spock.node, spock.local_node")...)
+}
+
 func TestColdFront_SingleNodeLockKey(t *testing.T) {
 	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
-	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "orders")
+	fake := claimtest.InstallColdFront(t, db.DSN)
+	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake)}), "orders")
 	const try = `SELECT pg_try_advisory_xact_lock(hashtext('coldfront_iceberg:"ice"."sales"."orders"'))`
 	var got bool
 	require.NoError(t, queryRow(t, db, try).Scan(&got))
@@ -50,8 +51,7 @@ func TestColdFront_SingleNodeLockKey(t *testing.T) {
 
 func TestColdFront_HoldsNoSnapshot(t *testing.T) {
 	db := testenv.Postgres(t)
-	claimtest.InstallColdFrontMesh(t, db.DSN)
-	dsn := db.Role(t, "strict", meshGrants()...)
+	dsn := documentedRole(t, db, claimtest.InstallColdFrontMesh(t, db.DSN))
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
 
@@ -142,8 +142,7 @@ func TestColdFront_CancelsPeerWait(t *testing.T) {
 	key := keyOf("orders")
 	ref := key.ColdFront("")
 	peer := fake.ClaimOnPeer(t, ref)
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "writer", append(meshGrants(),
-		"SELECT ON TABLE coldfront.claim_acks", "SELECT ON TABLE spock.node", "SELECT ON TABLE spock.local_node")...), Timing: fastTiming()})
+	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: ackReaderRole(t, db, fake), Timing: fastTiming()})
 
 	t.Run("on timeout", func(t *testing.T) {
 		_, err := c.Acquire(context.Background(), key, claim.AcquireOptions{Timeout: 500 * time.Millisecond})
@@ -185,7 +184,7 @@ func TestColdFront_CancelsNodeLockWait(t *testing.T) {
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 	ref := keyOf("orders").ColdFront("")
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Timing: fastTiming()})
+	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake), Timing: fastTiming()})
 	held := acquire(t, c, "orders")
 	_, err := c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: 300 * time.Millisecond})
 	require.ErrorIs(t, err, claim.ErrHeld)
@@ -205,7 +204,7 @@ func TestColdFront_RandomCancelBlocksNoWriter(t *testing.T) {
 	t.Logf("seed %d", seed)
 	var wg sync.WaitGroup
 	for w := range 3 {
-		c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Timing: fastTiming()})
+		c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake), Timing: fastTiming()})
 		random := rand.New(rand.NewPCG(seed, uint64(w)))
 		wg.Go(func() {
 			for range 25 {
@@ -258,8 +257,8 @@ func TestColdFront_CancelsWithMinimalGrants(t *testing.T) {
 
 func TestColdFront_VerifyChecksTicket(t *testing.T) {
 	db := testenv.Postgres(t)
-	claimtest.InstallColdFrontMesh(t, db.DSN)
-	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN}), "orders")
+	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
+	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake)}), "orders")
 	_, err := held.Verify(context.Background())
 	require.NoError(t, err)
 	db.Exec(t, "DELETE FROM coldfront.claims WHERE ticket = "+held.Ticket())

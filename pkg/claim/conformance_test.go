@@ -39,25 +39,25 @@ func TestConformance_Advisory(t *testing.T) {
 func TestConformance_ColdFrontSingleNode(t *testing.T) {
 	testenv.Integration(t)
 	db := testenv.Postgres(t)
-	claimtest.InstallColdFront(t, db.DSN)
-	runConformance(t, coldFrontHarness(db))
+	fake := claimtest.InstallColdFront(t, db.DSN)
+	runConformance(t, coldFrontHarness(db, documentedRole(t, db, fake)))
 }
 
 func TestConformance_ColdFrontMesh(t *testing.T) {
 	testenv.Integration(t)
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
-	runConformance(t, coldFrontHarness(db))
+	runConformance(t, coldFrontHarness(db, documentedRole(t, db, fake)))
 	for _, table := range []string{"exclusion", "canceled", "timeout", "lost", "revoked", "parent", "order", "unreleased"} {
 		ref := keyOf(table).ColdFront("")
 		eventually(t, "no claim left on "+ref, func() bool { return len(fake.Claims(t, ref)) == 0 })
 	}
 }
 
-func coldFrontHarness(db *testenv.Database) harness {
+func coldFrontHarness(db *testenv.Database, dsn string) harness {
 	return harness{
 		Config: func(_ testing.TB, holder string) claim.Config {
-			return claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Holder: holder}
+			return claim.Config{Mode: claim.ModeColdFront, DSN: dsn, Holder: holder}
 		},
 		Revoke: func(tb testing.TB, c *claim.Claim) { terminateLockHolder(tb, db, coldFrontKeySQL, c.Reference()) },
 		QueueLength: func(tb testing.TB, key claim.Key) int {

@@ -150,7 +150,7 @@ func TestContended_ColdFrontPeer(t *testing.T) {
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 	ref := keyOf("orders").ColdFront("")
 
-	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "reader", meshGrants()...)}), "orders")
+	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: documentedRole(t, db, fake)}), "orders")
 	require.False(t, isContended(t, held))
 	fake.ClaimOnPeer(t, ref)
 	require.True(t, isContended(t, held))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -153,8 +154,6 @@ func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m col
 		return nil
 	}
 
-	// Merge the mesh's claims into the node-local status. The holder of the node-local lock holds the table only once
-	// it has every ack. Until then, the oldest remote claim does.
 	rows, _ := conn.Query(ctx, coldFrontClaimsSQL, s.Reference) // CollectRows returns the error.
 	type row struct {
 		Ticket int64
@@ -166,37 +165,42 @@ func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m col
 		return fmt.Errorf("list claims on %s at PostgreSQL %s: %w", s.Reference, c.server.address, err)
 	}
 
+	// Put the holder of the node-local lock among the claims of the other nodes. The oldest ticket holds the table,
+	// unless the local one is known to have every ack: the release of an older claim may still be in transit.
 	local := s.Holder
-	s.Holder = nil
-	var others []Contender
+	var queue []Contender
 	for _, r := range claims {
-		p := Contender{Node: fmt.Sprint(r.Node), Ticket: fmt.Sprint(r.Ticket)}
-		if !r.Ours {
-			others = append(others, p)
+		p := Contender{}
+		position := len(queue)
+		switch {
+		case r.Ours && local == nil:
+			s.Notes = append(s.Notes, fmt.Sprintf("ticket %d of this node no longer has a session; ColdFront removes it when the table is next claimed", r.Ticket))
 			continue
+		case r.Ours:
+			p = *local
+			local = nil
+			detail, hasEveryAck, err := describeAcks(ctx, conn, r.Ticket)
+			if err != nil {
+				return fmt.Errorf("PostgreSQL %s: %w", c.server.address, err)
+			}
+			p.Detail = detail
+			if hasEveryAck {
+				position = 0
+			}
 		}
-		if local == nil {
-			s.Notes = append(s.Notes, "ticket "+p.Ticket+" of this node no longer has a session; ColdFront removes it when the table is next claimed")
-			continue
-		}
-		local.Node = p.Node
-		local.Ticket = p.Ticket
-		local.Detail = describeMeshWait(ctx, conn, s.Reference, r.Ticket, waitState{}).Detail
+		p.Node = fmt.Sprint(r.Node)
+		p.Ticket = fmt.Sprint(r.Ticket)
+		queue = slices.Insert(queue, position, p)
+	}
+	if local != nil { // It has not drawn its ticket yet.
+		queue = append(queue, *local)
 	}
 
-	if local != nil {
-		fullyAcked := local.Ticket != "" && local.Detail == ""
-		if len(others) == 0 || fullyAcked {
-			s.Holder = local
-		} else {
-			s.Waiters = append([]Contender{*local}, s.Waiters...)
-		}
+	s.Holder = nil
+	if len(queue) > 0 {
+		s.Holder = &queue[0]
+		s.Waiters = slices.Concat(queue[1:], s.Waiters)
 	}
-	if s.Holder == nil && len(others) > 0 {
-		s.Holder = &others[0]
-		others = others[1:]
-	}
-	s.Waiters = append(others, s.Waiters...)
 	return nil
 }
 

@@ -46,9 +46,14 @@ func TestStatus_PlainSQLHolder(t *testing.T) {
 }
 
 func TestStatus_ColdFrontMesh(t *testing.T) {
+	t.Run("documented grants", func(t *testing.T) { testMeshStatus(t, documentedRole, "") })
+	t.Run("readable acks", func(t *testing.T) { testMeshStatus(t, ackReaderRole, "no ack yet from n2") })
+}
+
+func testMeshStatus(t *testing.T, role func(testing.TB, *testenv.Database, *claimtest.ColdFront) string, wantDetail string) {
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
-	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Holder: "reader"})
+	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: role(t, db, fake), Holder: "reader"})
 	ref := keyOf("orders").ColdFront("")
 
 	held := acquire(t, open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN, Holder: "local writer"}), "orders")
@@ -57,6 +62,12 @@ func TestStatus_ColdFrontMesh(t *testing.T) {
 	require.Equal(t, "local writer", s.Holder.Name)
 	require.Equal(t, held.Ticket(), s.Holder.Ticket)
 	require.Equal(t, "1", s.Holder.Node)
+
+	later := fake.ClaimOnPeer(t, ref)
+	s = statusOf(t, c, "orders")
+	require.Equal(t, "local writer", s.Holder.Name)
+	require.Equal(t, []claim.Contender{{Node: "2", Ticket: strconv.FormatInt(later, 10)}}, s.Waiters)
+	fake.ReleaseOnPeer(t, ref)
 	require.NoError(t, held.Release(context.Background()))
 	eventually(t, "the claim is deleted", func() bool { return len(fake.Claims(t, ref)) == 0 })
 
@@ -81,7 +92,7 @@ func TestStatus_ColdFrontMesh(t *testing.T) {
 	})
 	require.Equal(t, "2", s.Holder.Node)
 	require.Equal(t, "queued", s.Waiters[0].Name)
-	require.Equal(t, "no ack yet from n2", s.Waiters[0].Detail)
+	require.Equal(t, wantDetail, s.Waiters[0].Detail)
 
 	fake.ReleaseOnPeer(t, ref)
 	require.NoError(t, <-got)
