@@ -26,6 +26,7 @@ func (m *member) checkIdentity(members []*member) (Finding, bool) {
 		Severity: Error, Code: "same_identity", Node: m.Name,
 		Text: fmt.Sprintf("nodes %s are different databases that each identify as node %s, so their claims do not exclude each other; "+
 			"replication such as Spock's, or a restore, has copied the bakery", english.WordSeries(names, "and"), m.memberName),
-		Remedy: "stop the writers, run compactor claim uninstall --force on every node, and then compactor claim install.",
+		Remedy: "stop the writers, let that replication catch up, run compactor claim uninstall --force on every node, and install again; " +
+			"see docs/guides/bakery.md#next-to-spock",
 	}, true
 }
