@@ -26,6 +26,8 @@ import (
 type staleWorkload struct {
 	*fixture
 
+	mesh *claimtest.ColdFront // nil on a single node; otherwise the writers are on node 2
+
 	writers   sync.WaitGroup
 	remaining atomic.Int64 // statements
 
@@ -34,11 +36,16 @@ type staleWorkload struct {
 	longestWait time.Duration
 }
 
-func startStaleWorkload(t *testing.T, statements int64) *staleWorkload {
+func startStaleWorkload(t *testing.T, statements int64, onMesh bool) *staleWorkload {
 	t.Helper()
 	const files, rowsPerFile = 6, 50
 	w := &staleWorkload{fixture: newFixture(t), model: map[int]string{}}
-	claimtest.InstallColdFront(t, w.db.DSN)
+	if onMesh {
+		w.mesh = claimtest.InstallColdFrontMesh(t, w.db.DSN)
+		w.env["COMPACTOR_CLAIM_POSTGRES"] = w.coldFrontRole(w.mesh)
+	} else {
+		w.env["COMPACTOR_CLAIM_POSTGRES"] = w.coldFrontRole(claimtest.InstallColdFront(t, w.db.DSN))
+	}
 	w.mode = claim.ModeColdFront
 	w.writeConfig("auto", "")
 	for _, row := range tabletest.Rows(t, tabletest.AppendFilesInOneCommit(t, w.create(), files, rowsPerFile)) {
@@ -75,16 +82,49 @@ func (w *staleWorkload) write(t *testing.T, ids []int) {
 			statement = writer.Update(t, w.load(), id, value)
 		}
 
-		held, err := claimer.Acquire(t.Context(), w.claimKey(), claim.AcquireOptions{Timeout: time.Minute})
-		require.NoError(t, err)
-		statement.Commit(t, w.load())
-		require.NoError(t, held.Release(t.Context()))
+		queued := time.Now()
+		release := w.acquire(t, claimer)
+		waited := time.Since(queued)
+		statement.Commit(t, w.load()) // It fails if anyone else commits under this claim.
+		release()
 
 		w.mu.Lock()
 		w.model[id] = value
-		w.longestWait = max(w.longestWait, held.Waited())
+		w.longestWait = max(w.longestWait, waited)
 		w.mu.Unlock()
 	}
+}
+
+// acquire waits for the claim on the writers' node.
+func (w *staleWorkload) acquire(t *testing.T, claimer claim.Claimer) (release func()) {
+	if w.mesh != nil {
+		return w.mesh.AcquireOnPeer(t, w.claimKey().ColdFront(""))
+	}
+	held, err := claimer.Acquire(t.Context(), w.claimKey(), claim.AcquireOptions{Timeout: time.Minute})
+	require.NoError(t, err)
+	return func() { require.NoError(t, held.Release(t.Context())) }
+}
+
+// stallDuringCommit stalls node 1 while compactor stages its third request, for which it no longer lets waiting writers
+// go first. The upload continues once the writers have skipped the node, and the stall ends a little later.
+func (w *staleWorkload) stallDuringCommit() (hasEnded *atomic.Bool) {
+	hasEnded = new(atomic.Bool)
+	var manifestLists atomic.Int64
+	w.s3.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/snap-") && manifestLists.Add(1) == 3
+		},
+		Before: func(*http.Request) {
+			resume := w.mesh.Stall(w.t)
+			<-time.After(claimtest.SkipAfter)
+			w.writers.Go(func() {
+				<-time.After(2 * time.Second)
+				resume()
+				hasEnded.Store(true)
+			})
+		},
+	})
+	return hasEnded
 }
 
 // stop ends the writers and returns the rows that the table should have.
@@ -97,12 +137,23 @@ func (w *staleWorkload) stop() []string {
 
 func TestColdFront_BusyWritersKeepTheirDeletes(t *testing.T) {
 	testenv.Integration(t)
+	t.Run("single node", func(t *testing.T) { testBusyWriters(t, false) })
+	t.Run("mesh with a stall", func(t *testing.T) { testBusyWriters(t, true) })
+}
+
+func testBusyWriters(t *testing.T, onMesh bool) {
 	statements := int64(60)
 	if testenv.FullSweeps {
 		statements = 500
 	}
-	w := startStaleWorkload(t, statements)
+	w := startStaleWorkload(t, statements, onMesh)
 	defer w.stop()
+	maxWait := 15 * time.Second // the default of max_hold
+	if onMesh {
+		hasStalled := w.stallDuringCommit()
+		defer func() { require.True(t, hasStalled.Load()) }()
+		maxWait += claimtest.SkipAfter
+	}
 
 	runs := 0
 	for ; w.remaining.Load() > 0; runs++ {
@@ -112,7 +163,7 @@ func TestColdFront_BusyWritersKeepTheirDeletes(t *testing.T) {
 		require.Positive(t, r.step(t).Rewritten.FilesIn)
 	}
 	require.Equal(t, w.stop(), tabletest.Rows(t, w.load()))
-	require.Less(t, w.longestWait, 15*time.Second, "the default of max_hold")
+	require.Less(t, w.longestWait, maxWait)
 	require.Zero(t, w.runOnTable("run").code)
 	require.Zero(t, w.runOnTable("check", "--all-snapshots").code)
 
@@ -128,7 +179,7 @@ func TestColdFront_KilledRunLosesNoDeleteSilently(t *testing.T) {
 	testenv.Integration(t)
 	for point, stride := testenv.Stride(t, 3); point < 6; point += stride {
 		t.Run(fmt.Sprint(point), func(t *testing.T) {
-			w := startStaleWorkload(t, 500)
+			w := startStaleWorkload(t, 500, false)
 			defer w.stop()
 
 			started := make(chan *process, 1)
@@ -160,4 +211,82 @@ func TestColdFront_KilledRunLosesNoDeleteSilently(t *testing.T) {
 			t.Logf("exit code %d", want)
 		})
 	}
+}
+
+// A writer on node 2 skips node 1 during a rewrite there. It claims before it reads, as the guide advises.
+func TestColdFront_SkippedNodeDoesNotCommit(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	f, fake, rewrite := startPausedRewrite(t)
+	resume := fake.Stall(t)
+	release := fake.AcquireOnPeer(t, f.claimKey().ColdFront(""))
+	statement := new(tabletest.StaleWriter).Delete(t, f.load(), 1)
+
+	rewrite.proceed()
+	require.Eventually(t, func() bool {
+		return f.commitCount() > 0 || strings.Contains(rewrite.stderr.String(), "waiting for the claim")
+	}, time.Minute, 20*time.Millisecond)
+	require.Zero(t, f.commitCount(), "compactor has committed under the writer")
+
+	rows := tabletest.Rows(t, statement.Commit(t, f.load()))
+	release()
+	resume()
+	require.Zero(t, rewrite.wait(time.Minute), rewrite.stderr)
+	require.Len(t, tabletest.Files(t, f.load()), 1)
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+}
+
+func TestColdFront_LongRewriteCommitsOnAHealthyMesh(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	f, fake, rewrite := startPausedRewrite(t)
+	rows := tabletest.Rows(t, f.load())
+	ref := f.claimKey().ColdFront("")
+	tickets := fake.Claims(t, ref)
+	require.Len(t, tickets, 1)
+	<-time.After(claimtest.SkipAfter)
+	require.Equal(t, tickets, fake.Claims(t, ref), "the claim covers the rewrite")
+
+	rewrite.proceed()
+	require.Zero(t, rewrite.wait(time.Minute), rewrite.stderr)
+	require.Equal(t, 1, f.commitCount())
+	require.Equal(t, rows, tabletest.Rows(t, f.load()))
+}
+
+// pausedRewrite is a compaction that holds the claim, and whose upload of a data file waits for proceed.
+type pausedRewrite struct {
+	*process
+
+	proceed func()
+}
+
+// startPausedRewrite starts a compaction on node 1 of a mesh, with the documented grants.
+func startPausedRewrite(t *testing.T) (*fixture, *claimtest.ColdFront, pausedRewrite) {
+	t.Helper()
+	f := newFixture(t)
+	fake := claimtest.InstallColdFrontMesh(t, f.db.DSN)
+	f.env["COMPACTOR_CLAIM_POSTGRES"] = f.coldFrontRole(fake)
+	f.writeConfig("auto", "")
+	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 10)
+
+	paused, proceed := make(chan struct{}), make(chan struct{})
+	pause := sync.OnceFunc(func() { close(paused) })
+	f.s3.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool {
+			return r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, ".parquet")
+		},
+		Before: func(*http.Request) {
+			pause()
+			<-proceed
+		},
+	})
+
+	rewrite := pausedRewrite{process: f.start(f.compactArgs()...), proceed: sync.OnceFunc(func() { close(proceed) })}
+	t.Cleanup(rewrite.proceed)
+	select {
+	case <-paused:
+	case <-time.After(time.Minute):
+		t.Fatalf("the rewrite did not start: %s", rewrite.stderr)
+	}
+	return f, fake, rewrite
 }

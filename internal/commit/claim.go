@@ -14,6 +14,9 @@ type Claim interface {
 	// Verify checks with the lock's backend that the claim is still held, and returns the deadline for
 	// a commit request. Its error wraps ErrClaimLost if the claim was lost.
 	Verify(ctx context.Context) (deadline time.Time, err error)
+	// IsRecent reports whether the claim was granted or acknowledged recently enough to be known to be exclusive.
+	// Once it is false, it stays false. It is always true for a lock whose loss Verify detects.
+	IsRecent() bool
 	// Contended reports whether another writer may be waiting for the claim. It returns false only on
 	// evidence that nobody waits. It is called concurrently with Verify.
 	Contended(ctx context.Context) (bool, error)
@@ -31,6 +34,8 @@ type ClaimRequest struct {
 	// Finishing is true if the round has already done its work, which a failure to acquire would waste. It is
 	// also true in overtime.
 	Finishing bool
+	// KeepRecent asks for a claim that stays recent through a long wait or hold, at the cost of more requests.
+	KeepRecent bool
 }
 
 // Claimer acquires claims. Its error wraps ErrClaimHeld after a timeout.

@@ -17,6 +17,10 @@
 // not yield between sending a request and learning its outcome. The parent of every commit is therefore
 // loaded during the hold in which it is sent.
 //
+// On a ColdFront mesh, a claim can stop being exclusive without notice. A round keeps such a claim while it works,
+// but acts only under one that is recent. Otherwise it proceeds as after a yield. See
+// docs/adr/0039-a-mesh-claim-must-be-recent.md.
+//
 // # Retries
 //
 // Conflicts, throttled requests, yields and invalidated work all spend one budget of attempts, which progress

@@ -7,10 +7,15 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"compactor/internal/outcome"
 )
 
 // ErrYielded means that the round has released the claim for a waiting writer.
 var ErrYielded = errors.New("the claim was yielded to a waiting writer")
+
+// errNotRecent means that the round must acquire the claim again before it changes anything, as after a yield.
+var errNotRecent = outcome.Mark(ErrYielded, errors.New("the other nodes have not acknowledged the claim recently"))
 
 // contentionPollInterval is how often an overdue hold looks for a waiting writer.
 const contentionPollInterval = 200 * time.Millisecond
@@ -105,21 +110,34 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 
 func (h *hold) hasYielded() bool { return errors.Is(context.Cause(h.ctx), ErrYielded) }
 
-// verify verifies the claim and returns the deadline for a request. A claim that was yielded is not lost.
-func (h *hold) verify(ctx context.Context) (deadline time.Time, err error) {
-	err = h.pin(func() error {
-		deadline, err = h.claim.Verify(ctx)
-		return err
-	})
-	return deadline, err
+// checkExclusive returns an error that wraps ErrYielded if another writer may have held the claim since this hold began.
+func (h *hold) checkExclusive() error {
+	switch {
+	case h.hasYielded():
+		return ErrYielded
+	case !h.claim.IsRecent():
+		return errNotRecent
+	}
+	return nil
 }
 
-// pin calls do and keeps the claim until it returns. It returns ErrYielded instead if the hold has yielded.
-func (h *hold) pin(do func() error) error {
+// verify verifies the claim and returns the deadline for a request. A claim that was yielded is not lost.
+func (h *hold) verify(ctx context.Context) (time.Time, error) {
 	h.pinned.Lock()
 	defer h.pinned.Unlock()
 	if h.hasYielded() {
-		return ErrYielded
+		return time.Time{}, ErrYielded
+	}
+	return h.claim.Verify(ctx)
+}
+
+// pin calls do and keeps the claim until it returns. Every commit request and every delete under the claim runs
+// through it. It returns the error of checkExclusive instead, if there is one.
+func (h *hold) pin(do func() error) error {
+	h.pinned.Lock()
+	defer h.pinned.Unlock()
+	if err := h.checkExclusive(); err != nil {
+		return err
 	}
 	return do()
 }

@@ -215,13 +215,7 @@ func TestClaimCommit_DoesNotPublishFilesThatWereDeleted(t *testing.T) {
 // Staging takes longer than the shortest hold, and every writer in between makes it necessary again.
 func TestYield_CommitsDespiteSlowStoreAndBusyWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, _ := yielding(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
-			return createHook{b, func(path string) {
-				if strings.Contains(path, "/snap-") {
-					<-time.After(5 * time.Second)
-				}
-			}}
-		}})
+		f, _ := yielding(t, slowWrites("/snap-", 5*time.Second))
 		rows := tabletest.Rows(t, f.CreateWithFiles(6))
 		f.Claim.SetContended(true)
 		f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
@@ -348,6 +342,107 @@ func TestYield_PlansAgainIfInputsHaveExpired(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, outcome.NothingToDo, rep.Status)
 				require.Contains(t, strings.Join(rep.Notes, "\n"), "expired while its files were being read")
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
+}
+
+// slowWrites returns options under which creating a file takes the given time, if its path contains part.
+func slowWrites(part string, delay time.Duration) steptest.Options {
+	return steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return createHook{b, func(path string) {
+			if strings.Contains(path, part) {
+				<-time.After(delay) // On the fake clock.
+			}
+		}}
+	}}
+}
+
+func TestRecentClaim_IsAcquiredAgainAfterALongRewrite(t *testing.T) {
+	for name, test := range map[string]struct {
+		ackAge, rewrite time.Duration
+		wantAcquired    int
+	}{
+		"long rewrite":  {5 * time.Second, time.Minute, 2},
+		"short rewrite": {5 * time.Second, 4 * time.Second, 1},
+		"no mesh":       {0, time.Minute, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var stall func()
+				f := steptest.New(t, onFirstWrite(".parquet", &stall))
+				rows := tabletest.Rows(t, f.CreateWithFiles(6))
+				f.Claim.AckAge = test.ackAge
+				stall = func() {
+					<-time.After(test.rewrite)
+					assert.True(t, f.Claim.IsHeld(), "the claim covers the rewrite")
+				}
+
+				rep, err := f.Apply(maintenance.CompactOptions{})
+				require.NoError(t, err)
+				require.Equal(t, 6, rep.Rewritten.FilesIn)
+				require.Equal(t, test.wantAcquired, f.Claim.Acquired())
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
+}
+
+// The claim ages at the last moment, while it is being verified.
+func TestRecentClaim_IsRequiredByEveryStep(t *testing.T) {
+	for name, step := range map[string]maintenance.Step{
+		"compact":            maintenance.CompactOptions{},
+		"claim scope commit": maintenance.CompactOptions{ClaimScope: "commit"},
+		"manifests":          maintenance.ManifestsOptions{},
+		"statistics":         maintenance.StatisticsOptions{},
+		"expire":             maintenance.ExpireOptions{},
+		"orphans":            maintenance.OrphanOptions{},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := steptest.New(t, steptest.Options{})
+				rows := f.CreateWithSnapshots(6)
+				orphan := f.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
+				<-time.After(steptest.TenDays) // The snapshots can then expire.
+
+				f.Claim.AckAge = 5 * time.Second
+				f.Claim.OnVerify = sync.OnceFunc(func() { <-time.After(6 * time.Second) })
+				f.Claim.OnRelease = sync.OnceFunc(func() {
+					assert.Zero(t, f.Catalog.Commits)
+					assert.Contains(t, f.AllFiles(), orphan)
+				})
+
+				rep, err := f.Apply(step)
+				require.NoError(t, err)
+				require.Equal(t, outcome.Done, rep.Status)
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
+}
+
+func TestRecentClaim_CommitsOnASlowStore(t *testing.T) {
+	for name, hasWriters := range map[string]bool{"idle": false, "busy writers": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f, _ := yielding(t, slowWrites("/snap-", 20*time.Second))
+				rows := tabletest.Rows(t, f.CreateWithFiles(6))
+				f.Claim.AckAge = 5 * time.Second
+				f.Commit.StaleWriters = true
+				if hasWriters {
+					f.Claim.SetContended(true)
+					f.Catalog.BeforeCommit = func() { f.Claim.SetContended(false) }
+					f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+						if f.Catalog.Commits == 0 {
+							rows = tabletest.Rows(t, tabletest.Append(t, f.Load(), tabletest.SequentialRows(100+len(rows), 1)))
+						}
+					}}
+				}
+
+				rep, err := f.Apply(maintenance.CompactOptions{})
+				require.NoError(t, err)
+				require.GreaterOrEqual(t, rep.Rewritten.FilesIn, 6)
 				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 			})
 		})

@@ -89,7 +89,8 @@ func (r *Round) label() string {
 
 // Guard verifies the claim and calls effect, which changes storage without a commit. The claim is held
 // until effect returns, which it must by the deadline. Its context ends with ErrYielded shortly after the
-// round has to yield. Work.Prepare should return that error, which ends the round but not the step.
+// round has to yield. Work.Prepare should return that error, which ends the round but not the step. Guard
+// also returns it, without calling effect, if the claim is no longer recent.
 func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, deadline time.Time) error) error {
 	h := r.hold
 	deadline, err := h.verify(ctx)
@@ -173,7 +174,7 @@ func (r *Round) classify(ctx context.Context, err error) error {
 	}
 
 	// A process that was paused may see a request time out before the claim's context is canceled.
-	if r.holdsClaim() {
+	if r.hold != nil {
 		if _, verifyErr := r.hold.verify(ctx); errors.Is(verifyErr, outcome.ErrClaimLost) {
 			return outcome.WithClass(outcome.ErrClaimLost, context.Cause(r.hold.claim.Context()), err) //nolint:contextcheck // It is a child of ctx.
 		}
@@ -181,8 +182,8 @@ func (r *Round) classify(ctx context.Context, err error) error {
 	return err
 }
 
-// holdsClaim reports whether the round has held the claim without a break since it last acquired it.
-func (r *Round) holdsClaim() bool { return r.hold != nil && !r.hold.hasYielded() }
+// holdsClaim reports whether the round is known to have held the claim without a break since it last acquired it.
+func (r *Round) holdsClaim() bool { return r.hold != nil && r.hold.checkExclusive() == nil }
 
 const (
 	// MinCommitHold is the least time for which a round that has finished its work keeps the claim. A
@@ -197,11 +198,15 @@ const (
 func (r *Round) acquire(finishing bool) error {
 	c := r.committer
 	r.release()
-	if finishing || c.retries.attempts > 0 {
+	isRetry := c.retries.attempts > 0
+	if finishing || isRetry {
 		r.commitHold = max(r.commitHold, MinCommitHold)
 	}
 
-	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime})
+	// A retry keeps its claim recent. Behind slow writers or on a slow store, every new claim would be too old again.
+	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{
+		Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime, KeepRecent: isRetry,
+	})
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", c.Name(), err)
 	}

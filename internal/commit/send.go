@@ -119,8 +119,8 @@ func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.
 // since the base was loaded, or ErrYielded.
 func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error) {
 	current, err := t.committer.Reload(ctx)
-	if !t.round.holdsClaim() {
-		return nil, ErrYielded
+	if err := t.round.hold.checkExclusive(); err != nil {
+		return nil, err
 	}
 	return current, err
 }

@@ -23,7 +23,7 @@ const lateClaimTimeout = 2 * time.Second
 // Acquire implements commit.Claimer. The deadline of the run shortens the wait, unless the round has already done its work.
 func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
 	timeout, isShort := t.claimTimeout(t.IgnoreDeadline || req.Finishing)
-	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, timeout, isShort)
+	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, claim.AcquireOptions{Timeout: timeout, KeepRecent: req.KeepRecent}, isShort)
 	if err != nil {
 		return nil, err
 	}
@@ -32,35 +32,33 @@ func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Cl
 
 // Acquire waits for a claim outside of a step. After the configured timeout, its error wraps ErrClaimHeld.
 func (r *Runner) Acquire(ctx context.Context, key claim.Key) (HeldClaim, error) {
-	return r.acquire(ctx, key, nil, time.Duration(r.Config.Claim.Timeout), false)
+	return r.acquire(ctx, key, nil, claim.AcquireOptions{Timeout: time.Duration(r.Config.Claim.Timeout)}, false)
 }
 
 // acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or ErrMaxDuration
 // if --max-duration cut the wait short.
-func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, timeout time.Duration, isShort bool) (HeldClaim, error) {
+func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, opts claim.AcquireOptions, isShort bool) (HeldClaim, error) {
 	log := r.Log.With().Str("claim_key", key.String()).Logger()
 
 	task.SetActivity("waiting for the claim")
 	log.Debug().Msg("acquiring the claim")
 	holder := ""
 	logged := false
-	held, err := r.Claimer.Acquire(ctx, key, claim.AcquireOptions{
-		Timeout: timeout,
-		OnWait: func(w claim.Waiting) {
-			if logged && holder == w.Holder {
-				return // Announce each holder only once.
-			}
-			holder = w.Holder
-			logged = true
-			heldBy := ""
-			if holder != "" {
-				heldBy = ", held by " + tablename.Escape(holder)
-			}
-			task.SetActivity("waiting for the claim" + heldBy)
-			log.Info().Str("holder", w.Holder).Stringer("held_for", w.HeldFor.Round(time.Millisecond)).
-				Stringer("waiting", w.Elapsed.Round(time.Millisecond)).Msg("waiting for the claim")
-		},
-	})
+	opts.OnWait = func(w claim.Waiting) {
+		if logged && holder == w.Holder {
+			return // Announce each holder only once.
+		}
+		holder = w.Holder
+		logged = true
+		heldBy := ""
+		if holder != "" {
+			heldBy = ", held by " + tablename.Escape(holder)
+		}
+		task.SetActivity("waiting for the claim" + heldBy)
+		log.Info().Str("holder", w.Holder).Stringer("held_for", w.HeldFor.Round(time.Millisecond)).
+			Stringer("waiting", w.Elapsed.Round(time.Millisecond)).Msg("waiting for the claim")
+	}
+	held, err := r.Claimer.Acquire(ctx, key, opts)
 
 	task.SetActivity("working")
 	switch {

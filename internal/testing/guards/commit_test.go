@@ -45,6 +45,28 @@ var commitGuards = []guard{
 		test:        "TestYield_NotWhileARequestIsInFlight",
 	},
 	{
+		name:        "a round acts only under a recent claim",
+		file:        "internal/commit/hold.go",
+		snippet:     "case !h.claim.IsRecent():",
+		replacement: "case false:",
+		test:        "TestRecentClaim_IsRequiredByEveryStep",
+	},
+	{
+		name:        "a claim on a ColdFront mesh does not stay recent",
+		file:        "pkg/claim/coldfront.go",
+		snippet:     "g.acks = acks",
+		replacement: "_ = acks",
+		test:        "TestColdFront_SkippedNodeDoesNotCommit",
+		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "an ack that a stall has delayed does not count",
+		file:        "pkg/claim/coldfront_acks.go",
+		snippet:     "now.Sub(a.ackedAt) <= a.maxAge {",
+		replacement: "true {",
+		test:        "TestIsRecent_FalseAfterALateAck",
+	},
+	{
 		name:        "a signal does not cancel the commit request",
 		file:        "internal/commit/send.go",
 		snippet:     "context.WithoutCancel(ctx)",

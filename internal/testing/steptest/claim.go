@@ -17,6 +17,8 @@ type Claimer struct {
 	VerifyErr error  // returned by Verify
 	OnVerify  func() // called at the start of Verify
 	OnRelease func() // called after a claim is released, possibly by another goroutine than the step's
+	// AckAge, if not zero, is how long a claim is recent unless it is kept recent, as on a ColdFront mesh.
+	AckAge time.Duration
 
 	mu        sync.Mutex
 	holder    *grant // nil while the claim is free
@@ -25,14 +27,14 @@ type Claimer struct {
 }
 
 // Acquire returns a new claim, or ErrClaimHeld if the claim is busy or was not released.
-func (c *Claimer) Acquire(ctx context.Context, _ commit.ClaimRequest) (commit.Claim, error) {
+func (c *Claimer) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.Busy || c.holder != nil {
 		return nil, outcome.ErrClaimHeld
 	}
 
-	c.holder = &grant{claimer: c}
+	c.holder = &grant{claimer: c, granted: time.Now(), isKeptRecent: req.KeepRecent}
 	c.holder.ctx, c.holder.cancel = context.WithCancelCause(ctx)
 	c.acquired++
 	return c.holder, nil
@@ -73,6 +75,9 @@ type grant struct {
 	claimer *Claimer
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+
+	granted      time.Time
+	isKeptRecent bool
 }
 
 func (c *grant) Context() context.Context { return c.ctx }
@@ -85,6 +90,10 @@ func (c *grant) Verify(context.Context) (time.Time, error) {
 		return time.Time{}, outcome.ErrClaimLost
 	}
 	return time.Now().Add(10 * time.Second), c.claimer.VerifyErr
+}
+
+func (c *grant) IsRecent() bool {
+	return c.claimer.AckAge == 0 || c.isKeptRecent || time.Since(c.granted) <= c.claimer.AckAge
 }
 
 func (c *grant) Contended(context.Context) (bool, error) {
