@@ -51,7 +51,7 @@ func layoutKeyFlags() []cmdline.KeyFlag {
 		{Flag: "sort-order", Key: "defaults.compact.sort_order", Usage: "sort by `KEYS`, such as \"region, ts desc nulls last, bucket(16, id)\""},
 		{Flag: "cluster-by", Key: "defaults.compact.cluster_by", Usage: "cluster rows by `COLUMNS` along a Z-order or Hilbert curve"},
 		{Flag: "stream-max-age", Key: "defaults.expire.stream_max_age", Usage: "protect a streaming writer, including the partition spec of its upserts, for `DURATION` after its last commit; 0 disables this in every step"},
-		{Flag: "recompress", Key: "defaults.compact.recompress", Usage: "recompress copied pages if the table specifies another codec or a compression level"},
+		{Flag: "recompress", Key: "defaults.compact.recompress", Usage: "recompress copied pages if the table specifies a compression level, and use no server-side copies"},
 	}
 }
 

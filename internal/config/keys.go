@@ -278,7 +278,7 @@ func compactKeys() []*key {
 			defDoc: "rows are not clustered"},
 		{name: "compact.max_overlap", doc: "In a sorted or clustered table, rewrite files of any size where more than this many key ranges overlap. The work depends on the amount of new data, not on the table's size.",
 			def: "6", low: "2", high: "10000", zeroDoc: "disabled"},
-		{name: "compact.recompress", doc: "Recompress copied pages if the table specifies another codec or a compression level.",
+		{name: "compact.recompress", doc: "Recompress copied pages if the table specifies a compression level, and use no server-side copies.",
 			def: "false"},
 		{name: "compact.server_side_copy", doc: "Copy unchanged row groups within the object store instead of downloading them. auto copies well-sized row groups without wasted space, and always copies every eligible row group.",
 			def: "auto", enum: []string{"auto", "always", "never"}},

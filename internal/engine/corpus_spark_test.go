@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -58,6 +59,16 @@ func expectedSparkOutcome(name string) string {
 	return "spliced"
 }
 
+// movingProperties returns the properties of a table that accepts the pages of the named cell as they are.
+func movingProperties(name string) iceberg.Properties {
+	settings := strings.Split(name, "-")
+	version, codec := settings[1], settings[3]
+	props := shortPages()
+	props[table.ParquetPageVersionKey] = version
+	props[table.ParquetCompressionKey] = cmp.Or(map[string]string{"none": "uncompressed", "lz4": "lz4_raw"}[codec], codec)
+	return props
+}
+
 func TestSparkFiles_AreRewritten(t *testing.T) {
 	testenv.Integration(t)
 	for name, paths := range sparkCells(t) {
@@ -76,7 +87,7 @@ func TestSparkFiles_AreRewritten(t *testing.T) {
 			t.Logf("%s: %s", name, got.outcome)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
 
-			got = compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, shortPages()), sc, files...)
+			got = compareWithInputs(t, newFixture(t, sc, *iceberg.UnpartitionedSpec, movingProperties(name)), sc, files...)
 			assert.Equal(t, expectedSparkOutcome(name), got.outcome)
 			// The pages of tiny row groups are merged, and the deprecated LZ4 codec is replaced. Pages that a
 			// writer left out of its dictionary may join ours.

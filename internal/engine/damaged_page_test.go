@@ -69,7 +69,7 @@ func TestRewrite_RejectsDamagedPageWithoutChecksum(t *testing.T) {
 }
 
 func TestVerify_NamesDamagedInput(t *testing.T) {
-	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, withoutDictionaries())
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.DictEnabledKey: "false", property.CompressionCodecKey: "uncompressed"})
 	raw, rows := movableFile(t, compress.Codecs.Uncompressed, false)
 	e.addRawFile(raw, rows)
 	damaged := e.writeRawFile(bytes.Replace(raw, []byte("\x06\x00\x00\x00value"), []byte("\xff\xff\xff\x7fvalue"), 1), rows)

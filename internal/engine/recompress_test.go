@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow-go/v18/parquet/file"
@@ -12,46 +13,50 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/property"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/testenv"
 )
 
-// The inputs use Snappy. The compression properties change before the rewrite. The first column has
-// small pages, which are always encoded with the table's codec.
-func TestSplice_Recompress(t *testing.T) {
+// The inputs have large pages, and the compression properties may change before the rewrite.
+func TestRewrite_UsesTheTablesCodec(t *testing.T) {
 	testenv.SkipIfShort(t)
 	for name, c := range map[string]struct {
-		props        iceberg.Properties
-		recompress   bool
-		codecs       []string
-		recompressed bool // no page is copied verbatim
+		input, table, level string
+		recompress          bool
+		isMoved             bool
 	}{
-		"a weaker codec":             {props: iceberg.Properties{property.CompressionCodecKey: "uncompressed"}, codecs: []string{"UNCOMPRESSED", "SNAPPY"}},
-		"a weaker codec, on request": {props: iceberg.Properties{property.CompressionCodecKey: "uncompressed"}, recompress: true, codecs: []string{"UNCOMPRESSED"}, recompressed: true},
-		"a stronger codec":           {props: iceberg.Properties{property.CompressionCodecKey: "zstd"}, codecs: []string{"ZSTD"}, recompressed: true},
-		"the same codec":             {recompress: true, codecs: []string{"SNAPPY"}},
-		"the same codec and a level": {props: iceberg.Properties{property.CompressionLevelKey: "3"}, recompress: true, codecs: []string{"SNAPPY"}, recompressed: true},
+		"snappy to zstd":             {input: "snappy", table: "zstd"},
+		"gzip to zstd":               {input: "gzip", table: "zstd"},
+		"uncompressed to zstd":       {input: "uncompressed", table: "zstd"},
+		"a weaker codec":             {input: "zstd", table: "uncompressed"},
+		"the same codec":             {input: "snappy", table: "snappy", isMoved: true},
+		"recompress without a level": {input: "snappy", table: "snappy", recompress: true, isMoved: true},
+		"recompress with a level":    {input: "gzip", table: "gzip", level: "3", recompress: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "snappy", property.DictEnabledKey: "false"})
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: c.input, property.DictEnabledKey: "false"})
 			for i := range 6 {
 				e.AppendJSON(longStringRows(i)...)
 			}
-			if c.props != nil {
-				e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(c.props)) })
+			props := iceberg.Properties{property.CompressionCodecKey: c.table}
+			if c.level != "" {
+				props[property.CompressionLevelKey] = c.level
 			}
+			e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.SetProperties(props)) })
 
-			tbl, plan := e.Load(), e.plan(planner.Options{})
-			spliced := rewriteWith(t, tbl, plan, Options{Recompress: c.recompress, Verify: true})[0]
+			for _, mode := range []splice.CopyMode{splice.CopyNever, splice.CopyAlways} {
+				tbl := withCopyingStore(t, e.Load())
+				res := rewriteWith(t, tbl, e.plan(planner.Options{}), Options{Recompress: c.recompress, ServerSideCopy: mode, Verify: true})[0]
 
-			assertRowsOfInputs(t, tbl, spliced)
-			for _, df := range spliced.Outputs {
-				assert.Equal(t, c.codecs, e.codecs(df))
+				assertRowsOfInputs(t, tbl, res)
+				assert.Equal(t, []string{strings.ToUpper(c.table)}, e.codecs(res.Outputs[0]), mode)
+				isCopied := c.isMoved && mode == splice.CopyAlways && !c.recompress
+				assert.Equal(t, isCopied, res.Pages.BytesCopied > 0, "%s: %+v", mode, res.Pages)
+				assert.Equal(t, c.isMoved && !isCopied, res.Pages.BytesMoved > 0, "%s: %+v", mode, res.Pages)
+				assert.Equal(t, c.level != "", res.Pages.Recompressed > 0, "%s: %+v", mode, res.Pages)
 			}
-			pages := spliced.Pages
-			assert.Equal(t, c.recompressed, pages.BytesMoved == 0, "%+v", pages)
-			assert.Equal(t, c.recompressed, pages.Recompressed > 0, "%+v", pages)
 		})
 	}
 }

@@ -41,8 +41,8 @@ type Options struct {
 	TempDir string
 	// TempSpace limits the sort spills. The default is no limit.
 	TempSpace *rowsort.Space
-	// Recompress recompresses pages whose codec differs from the table's, or all pages if the table sets
-	// a compression level.
+	// Recompress disables server-side copies. If the table sets a compression level, it also applies that to the
+	// pages that are moved.
 	Recompress bool
 	// ServerSideCopy selects which row groups of large files the object store copies. The
 	// default is splice.CopyAuto.

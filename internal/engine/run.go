@@ -162,12 +162,7 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	opts.Workers = s.share.workers
 	opts.CopyMode = cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto)
 	opts.BeforeChunk = s.rewriter.faults.BeforeChunk
-	switch {
-	case s.rewriter.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != "":
-		opts.Column.Recompress = column.RecompressAll
-	case s.rewriter.opts.Recompress:
-		opts.Column.Recompress = column.RecompressOtherCodecs
-	}
+	opts.Column.Recompress = s.rewriter.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != ""
 	s.opts = opts
 
 	storage, err := src.Open(ctx)
@@ -212,6 +207,7 @@ const (
 	ruleSmallRowGroups  parquet.Rule = "row groups are small"
 	ruleLargeRowGroups  parquet.Rule = "row groups too large for the target file size"
 	ruleRowGroupSize    parquet.Rule = "the table sets the size of row groups"
+	ruleRecompress      parquet.Rule = "pages must be recompressed"
 	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
 )
 
@@ -223,6 +219,9 @@ func (s *run) prepareCopies() error {
 	first := slices.IndexFunc(s.group.Files, isLarge)
 	switch {
 	case first < 0, s.opts.CopyMode == splice.CopyNever:
+		return nil
+	case s.rewriter.opts.Recompress: // Only the pages show whether they can be improved.
+		s.reader.countNotCopied(ruleRecompress)
 		return nil
 	case !s.limits.isAuto:
 		s.reader.countNotCopied(ruleRowGroupSize)

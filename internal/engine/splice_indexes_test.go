@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
@@ -26,7 +27,7 @@ func TestServerSideCopy_MixedPageIndexes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64})
-			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+			e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "uncompressed"})
 			for i, rows := range []int{2000, c.indexedRows, 2000} {
 				f := externalFile{
 					fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64)},

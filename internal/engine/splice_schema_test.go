@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/property"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store"
@@ -129,7 +130,7 @@ func TestSplice_MixedPhysicalTypes(t *testing.T) {
 func TestSplice_PartialServerSideCopy(t *testing.T) {
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 		iceberg.NestedField{ID: 2, Name: "x", Type: iceberg.DecimalTypeOf(9, 2)})
-	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, nil)
+	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{property.CompressionCodecKey: "uncompressed"})
 	file := func(id int, asInteger bool) externalFile {
 		return externalFile{
 			fields: []arrow.Field{arrowField(1, "id", arrow.PrimitiveTypes.Int64), arrowField(2, "x", &arrow.Decimal128Type{Precision: 9, Scale: 2})},

@@ -33,7 +33,7 @@ func (c *Change) Add(o Change) {
 
 // Pages counts how the pages of a compaction's outputs were produced.
 type Pages struct {
-	// A page is copied verbatim (moved), copied with another codec (recompressed), or built from decoded
+	// A page is copied verbatim (moved), copied with another compression level (recompressed), or built from decoded
 	// rows (encoded).
 	Moved        int64 `json:"moved"`
 	Recompressed int64 `json:"recompressed"`

@@ -21,8 +21,8 @@ const (
 )
 
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
-// It moves the pages that are complete and large enough, unless a dictionary makes them much smaller,
-// and encodes the rest. The hints carry decisions over from the column's previous chunks.
+// It moves the pages that are complete, large enough and have the output's codec, unless a dictionary makes them
+// much smaller, and encodes the rest. The hints carry decisions over from the column's previous chunks.
 //
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
 // depends on, even if that exceeds Options.DictionaryBytes.
@@ -41,11 +41,6 @@ func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 			return out, err
 		}
 	}
-	if plan.codec != o.Codec {
-		if err := plan.tryCodec(inputs, o); err != nil {
-			return nil, err
-		}
-	}
 	return plan.execute(desc, inputs, hints, o, limit)
 }
 
@@ -57,7 +52,6 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, hints 
 	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
-	o.Codec = p.codec
 	chunk := newChunkWriter(desc, o, scratch)
 	chunk.limit = limit
 	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
@@ -98,22 +92,20 @@ func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
 type movePlan struct {
 	pages      [][]bool // by input and page; nil if none of an input's pages is moved
 	dictionary bool     // the only input is moved entirely, with its dictionary
-	codec      parquet.Codec
 
 	movesValues bool // a moved page does not use a dictionary
 	isTrial     bool // see tryEncoding
 }
 
-func withoutMoves(inputs []Input, o Options) movePlan {
-	return movePlan{pages: make([][]bool, len(inputs)), codec: o.Codec}
+func withoutMoves(inputs []Input) movePlan {
+	return movePlan{pages: make([][]bool, len(inputs))}
 }
 
 func planMoves(inputs []Input, o Options) movePlan {
-	plan := withoutMoves(inputs, o)
+	plan := withoutMoves(inputs)
 	plan.dictionary = len(inputs) == 1 && canMoveWithDictionary(inputs[0], o)
 
 	var selectedBytes, movedBytes int64
-	bytesByCodec := make(map[parquet.Codec]int64)
 	for i, in := range inputs {
 		if in.Source == nil || in.Transform != nil || in.Source.splitsRows() {
 			continue
@@ -127,7 +119,8 @@ func planMoves(inputs []Input, o Options) movePlan {
 			p := &chunk.Pages[n]
 			selectedBytes += int64(len(p.Raw))
 			selfContained := in.Rows.includesAll(rows) && !p.Encoding().IsDictionary()
-			if !plan.dictionary && (!selfContained || isSmall(p, o)) {
+			isMovable := selfContained && !isSmall(p, o) && in.Source.suitsOutput(p, o)
+			if !plan.dictionary && !isMovable {
 				continue
 			}
 
@@ -137,17 +130,18 @@ func planMoves(inputs []Input, o Options) movePlan {
 			plan.pages[i][n] = true
 			plan.movesValues = plan.movesValues || selfContained
 			movedBytes += int64(len(p.Raw))
-			bytesByCodec[chunk.Codec] += int64(len(p.Raw))
-		}
-		if o.Recompress == RecompressNone && chunk.Codec != parquet.LZ4 && bytesByCodec[chunk.Codec] > bytesByCodec[plan.codec] {
-			plan.codec = chunk.Codec
 		}
 	}
 
 	if 100*movedBytes < minMovedPercent*selectedBytes {
-		return withoutMoves(inputs, o)
+		return withoutMoves(inputs)
 	}
 	return plan
+}
+
+// suitsOutput reports whether a page of the source has the form that the output's pages must have.
+func (s *Source) suitsOutput(_ *parquet.Page, o Options) bool {
+	return s.Chunk.Codec == o.Codec
 }
 
 // isSmall reports whether a page should be merged with its neighbors.
@@ -168,6 +162,9 @@ func canMoveWithDictionary(in Input, o Options) bool {
 	fellBack := false
 	for n := range chunk.Pages {
 		p := &chunk.Pages[n]
+		if !in.Source.suitsOutput(p, o) {
+			return false
+		}
 		if p.Encoding().IsDictionary() && fellBack {
 			return false // See encoder.closeDictionary.
 		}
@@ -214,7 +211,7 @@ func (b *builder) add(in Input, moved []bool) error {
 			continue
 		}
 		if moved[n] && trusted {
-			if err := b.chunk.checkUnread(&in.Source.Chunk.Pages[n], in.Source.Chunk.Codec); err != nil {
+			if err := b.chunk.checkUnread(&in.Source.Chunk.Pages[n]); err != nil {
 				return fmt.Errorf("page %d: %w", n, err)
 			}
 			if err := b.move(in, n, in.pageSummary(b.desc, n)); err != nil {
@@ -255,9 +252,8 @@ func (b *builder) move(in Input, n int, summary parquet.Summary) error {
 	}
 	b.encoder.closeDictionary()
 
-	chunk := in.Source.Chunk
 	rows := in.Source.pageRows[n]
-	return b.chunk.movePage(&chunk.Pages[n], chunk.Codec, rows.to-rows.from, summary)
+	return b.chunk.movePage(&in.Source.Chunk.Pages[n], rows.to-rows.from, summary)
 }
 
 // addDecoded adds a decoded page to the pending rows. It encodes a large page without copying it.

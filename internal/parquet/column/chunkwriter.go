@@ -70,45 +70,41 @@ func (w *chunkWriter) writePage(p encodedPage) error {
 // movePage appends a data page without encoding it again. It drops the statistics in the page
 // header. Readers decide by created_by whether to trust them, and the output no longer names the
 // original writer.
-func (w *chunkWriter) movePage(p *parquet.Page, codec parquet.Codec, rows int64, summary parquet.Summary) error {
+func (w *chunkWriter) movePage(p *parquet.Page, rows int64, summary parquet.Summary) error {
 	h := normalizeHeader(p.Header)
-	body, err := w.moveBody(p, codec, h)
+	body, err := w.moveBody(p, h)
 	if err != nil {
 		return err
 	}
 
-	if w.keepsCompression(codec) {
-		w.out.Counts.Moved++
-	} else {
+	if w.opts.Recompress {
 		w.out.Counts.Recompressed++
+	} else {
+		w.out.Counts.Moved++
 	}
 	w.appendPage(&parquet.Page{Header: h, Body: body}, rows, summary)
 	return nil
 }
 
-func (w *chunkWriter) keepsCompression(codec parquet.Codec) bool {
-	return codec == w.out.Codec && w.opts.Recompress != RecompressAll
-}
-
 // checkUnread checks that a page that is moved without being decoded decompresses to its declared
 // size. Otherwise one corrupt input would make a whole output unreadable. A page with a checksum has
 // been checked already, and recompressing a page checks it too.
-func (w *chunkWriter) checkUnread(p *parquet.Page, codec parquet.Codec) (err error) {
-	if p.Header.CRC == nil && w.keepsCompression(codec) {
-		_, _, w.scratch.decoder.pageBytes, err = p.Decompress(codec, w.opts.Codecs, w.scratch.decoder.pageBytes)
+func (w *chunkWriter) checkUnread(p *parquet.Page) (err error) {
+	if p.Header.CRC == nil && !w.opts.Recompress {
+		_, _, w.scratch.decoder.pageBytes, err = p.Decompress(w.opts.Codec, w.opts.Codecs, w.scratch.decoder.pageBytes)
 	}
 	return err
 }
 
-// moveBody returns the body of p in the output's codec. It updates h if the body changes.
-func (w *chunkWriter) moveBody(p *parquet.Page, codec parquet.Codec, h *parquet.PageHeader) (body []byte, err error) {
-	if w.keepsCompression(codec) {
+// moveBody returns the body that p has in the output. It updates h if the body changes.
+func (w *chunkWriter) moveBody(p *parquet.Page, h *parquet.PageHeader) (body []byte, err error) {
+	if !w.opts.Recompress {
 		w.out.Counts.BytesMoved += int64(len(p.Body))
 		return p.Body, nil
 	}
 
 	var levels, plain []byte
-	if levels, plain, w.scratch.body, err = p.Decompress(codec, w.opts.Codecs, w.scratch.body); err != nil {
+	if levels, plain, w.scratch.body, err = p.Decompress(w.opts.Codec, w.opts.Codecs, w.scratch.body); err != nil {
 		return nil, err
 	}
 	return w.compress(h, levels, plain)
@@ -170,12 +166,12 @@ func (w *chunkWriter) writeDictionary(values *pool) error {
 
 // moveDictionary uses the dictionary page of an input chunk.
 func (w *chunkWriter) moveDictionary(chunk *parquet.Chunk) error {
-	if err := w.checkUnread(chunk.Dictionary, chunk.Codec); err != nil {
+	if err := w.checkUnread(chunk.Dictionary); err != nil {
 		return fmt.Errorf("read dictionary: %w", err)
 	}
 
 	h := *chunk.Dictionary.Header
-	body, err := w.moveBody(chunk.Dictionary, chunk.Codec, &h)
+	body, err := w.moveBody(chunk.Dictionary, &h)
 	if err != nil {
 		return err
 	}

@@ -21,10 +21,10 @@ type Options struct {
 	Codecs *parquet.CodecPool
 	// Buffers, if set, reuses scratch memory across chunks.
 	Buffers *Buffers
-	// Codec is the output codec, unless moved pages have another.
+	// Codec is the codec of the output. Pages that have another are never moved.
 	Codec parquet.Codec
-	// Recompress selects the moved pages to recompress.
-	Recompress Recompression
+	// Recompress compresses moved pages again, since pages do not record their compression level.
+	Recompress bool
 	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
 	// of being moved.
 	SmallPageBytes int
@@ -46,22 +46,10 @@ type Options struct {
 	Encoding *parquet.Encoding
 }
 
-// Recompression selects which moved pages are recompressed.
-type Recompression int
-
-const (
-	// RecompressNone keeps the codec that accounts for the most moved bytes, unless Options.Codec is much better.
-	RecompressNone Recompression = iota
-	// RecompressOtherCodecs recompresses pages whose codec differs from Options.Codec.
-	RecompressOtherCodecs
-	// RecompressAll recompresses every page, since pages do not record their compression level.
-	RecompressAll
-)
-
 // Counts records how the data pages of the output were produced.
 type Counts struct {
 	Moved        int64 // pages copied verbatim
-	Recompressed int64 // pages copied with another codec or compression level
+	Recompressed int64 // pages copied with another compression level
 	Encoded      int64 // pages built from decoded rows
 	// ChunksConverted counts the input chunks that needed a Transform. Sorting does not count them.
 	ChunksConverted int64

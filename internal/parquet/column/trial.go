@@ -2,13 +2,12 @@ package column
 
 import (
 	"errors"
-	"slices"
 
 	"compactor/internal/parquet"
 )
 
-// A moved page keeps the choices of its writer, which may have seen too few rows for a dictionary or ignored the
-// table's codec. The trials in this file find the pages that are worth the CPU time of a better choice.
+// A moved page keeps the choices of its writer, which may have seen too few rows for a dictionary.
+// The trials in this file find the pages that are worth the CPU time of a better choice.
 
 // minSavedPercent is how much smaller pages must become for a trial to succeed.
 const minSavedPercent = 10
@@ -28,7 +27,7 @@ func tryEncoding(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o 
 		return nil, nil
 	}
 
-	plan := withoutMoves(inputs, o)
+	plan := withoutMoves(inputs)
 	plan.isTrial = true
 	limit := limitOfInputs(inputs, o)
 	out, err := plan.execute(desc, inputs, &Hints{}, o, limit)
@@ -41,25 +40,4 @@ func tryEncoding(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o 
 		hints.failedTrial.set(true)
 		return nil, nil
 	}
-}
-
-// tryCodec switches the plan to Options.Codec if that shrinks the first page that would keep another codec.
-func (p *movePlan) tryCodec(inputs []Input, o Options) error {
-	scratch := o.Buffers.get()
-	defer o.Buffers.put(scratch)
-
-	for i, in := range inputs {
-		n := slices.Index(p.pages[i], true)
-		if n < 0 || in.Source.Chunk.Codec != p.codec {
-			continue
-		}
-
-		page := &in.Source.Chunk.Pages[n]
-		body, err := newChunkWriter(in.Source.desc, o, scratch).moveBody(page, p.codec, normalizeHeader(page.Header))
-		if err == nil && savesEnough(int64(len(page.Body)), int64(len(body))) {
-			p.codec = o.Codec
-		}
-		return in.annotate(err)
-	}
-	return nil
 }

@@ -18,13 +18,14 @@ func TestBuild_ImprovesPlainPages(t *testing.T) {
 	for name, c := range map[string]struct {
 		distinct, dictionaryBytes int
 		codec                     parquet.Codec
-		moved, recompressed       int64
+		moved                     int64
+		hasDictionary             bool
 	}{
-		"values repeat across inputs": {distinct: 3 * rows, dictionaryBytes: 1 << 20, codec: parquet.Zstd},
+		"values repeat across inputs": {distinct: 3 * rows, dictionaryBytes: 1 << 20, codec: parquet.Zstd, hasDictionary: true},
 		"dictionaries are disabled":   {distinct: 3 * rows, codec: parquet.Zstd, moved: files},
 		"the dictionary is too small": {distinct: 3 * rows, dictionaryBytes: 1000, codec: parquet.Zstd, moved: files},
 		"unique values":               {distinct: files * rows, dictionaryBytes: 2 << 20, codec: parquet.Zstd, moved: files},
-		"a weak codec":                {distinct: files * rows, dictionaryBytes: 2 << 20, codec: parquet.Snappy, recompressed: files},
+		"another codec":               {distinct: files * rows, dictionaryBytes: 2 << 20, codec: parquet.Snappy},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions()
@@ -44,8 +45,7 @@ func TestBuild_ImprovesPlainPages(t *testing.T) {
 			out, err := Build(desc, inputs, &Hints{}, o)
 			require.NoError(t, err)
 			assert.Equal(t, c.moved, out.Counts.Moved)
-			assert.Equal(t, c.recompressed, out.Counts.Recompressed)
-			assert.Equal(t, c.moved+c.recompressed == 0, out.DictionarySize > 0)
+			assert.Equal(t, c.hasDictionary, out.DictionarySize > 0)
 			assert.Equal(t, want, entriesOf(decodeInput(t, desc, asInput(t, desc, out, o), o)))
 		})
 	}

@@ -40,7 +40,7 @@ const (
 	RuleInvalidIndex   parquet.Rule = "page indexes are invalid or too large"
 	RuleDictionary     parquet.Rule = "dictionaries take up too much space"
 	RuleScattered      parquet.Rule = "the current columns are not stored together"
-	RuleRecompress     parquet.Rule = "pages must be recompressed"
+	RuleOtherCodec     parquet.Rule = "the table has another codec"
 	RuleNoBloom        parquet.Rule = "Bloom filter is missing"
 	RuleUnconfirmed    parquet.Rule = "column bounds do not confirm the partition value"
 	RuleColumnOrder    parquet.Rule = "first column is stored after the others"
@@ -169,8 +169,8 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 	if rg.transform(c, o) != nil {
 		return nil, &parquet.UnsupportedError{Rule: RuleRepresentation}
 	}
-	if opts.Column.Recompress != column.RecompressNone { // Only the pages show whether a dictionary pays off.
-		return nil, &parquet.UnsupportedError{Rule: RuleRecompress}
+	if meta.Codec != opts.Column.Codec {
+		return nil, &parquet.UnsupportedError{Rule: RuleOtherCodec}
 	}
 
 	summary := rg.summary(c, o.Source)

@@ -99,7 +99,7 @@ func TestCopy_RejectsDoubtfulFooters(t *testing.T) {
 			imitateTrino(m, chunks)
 			c.edit(m, chunks)
 		})
-		_, err := openEventFile(t, raw).RowGroups()[0].PrepareCopy("file", "v1", &Options{CopyMode: CopyAlways})
+		_, err := openEventFile(t, raw).RowGroups()[0].PrepareCopy("file", "v1", &Options{Column: columnOptions(), CopyMode: CopyAlways})
 		assert.ErrorContains(t, err, string(c.want), name)
 	}
 }
@@ -121,7 +121,7 @@ func TestCopy_DictionaryShare(t *testing.T) {
 				c.Meta.DictionaryOffset, c.Meta.DataPageOffset = &start, start+c.Meta.TotalCompressed*percent/100
 			}
 		})
-		rg, err := openEventFile(t, raw).RowGroups()[0].PrepareCopy("file", "v1", &Options{CopyMode: CopyAuto})
+		rg, err := openEventFile(t, raw).RowGroups()[0].PrepareCopy("file", "v1", &Options{Column: columnOptions(), CopyMode: CopyAuto})
 		assert.Equal(t, want, rg.IsCopy(), "%d%%: %v", percent, err)
 	}
 }

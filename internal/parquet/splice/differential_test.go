@@ -12,7 +12,6 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
-	"compactor/internal/parquet/column"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -22,7 +21,7 @@ func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choic
 func randomOptions(r *rand.Rand) Options {
 	o := columnOptions()
 	o.V2, o.Codec = pick(r, false, true), pick(r, parquet.Uncompressed, parquet.Snappy, parquet.Zstd)
-	o.Recompress = pick(r, column.RecompressOtherCodecs, column.RecompressAll)
+	o.Recompress = pick(r, false, true)
 	o.SmallPageBytes, o.DictionaryBytes = pick(r, 0, 300, 1<<20), pick(r, 0, 400, 1<<20, 1<<20)
 	o.PageBytes, o.PageRows = pick(r, 500, 1<<20), pick(r, 33, 200, 20_000)
 	return Options{Column: o, Workers: parallel.NewSemaphore(1 + r.Int64N(8)), CreatedBy: "compactor version 2.1.0"}

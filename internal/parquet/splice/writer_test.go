@@ -13,7 +13,6 @@ import (
 
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
-	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
@@ -22,6 +21,7 @@ import (
 func TestWriter_CorpusRoundTrip(t *testing.T) {
 	testenv.Integration(t)
 	sc := rewritetest.CorpusSchema()
+	codecs := map[string]parquet.Codec{"zstd": parquet.Zstd, "snappy": parquet.Snappy, "gzip": parquet.Gzip, "none": parquet.Uncompressed}
 	for _, cell := range corpusCells() {
 		for name, small := range map[string]int{"moved": 0, "joined": 1 << 20} {
 			t.Run(cell.String()+"-"+name, func(t *testing.T) {
@@ -36,6 +36,9 @@ func TestWriter_CorpusRoundTrip(t *testing.T) {
 				}
 				o := columnOptions()
 				o.SmallPageBytes = small
+				if name == "moved" { // The output must accept the pages as they are.
+					o.Codec, o.V2 = codecs[cell.Codec], cell.Version == "v2"
+				}
 				out, w, err := spliceFiles(sc, Options{Column: o, Workers: parallel.NewSemaphore(2), NoDictionary: cell.Encoding == "plain" && small == 0}, files...)
 				require.NoError(t, err)
 				assertSameValues(t, out, files...)
@@ -270,7 +273,7 @@ func TestWriter_DictionaryEncodedPagesComeFirst(t *testing.T) {
 			t.Run(version+" "+name, func(t *testing.T) {
 				for _, small := range []int{0, 1 << 20} {
 					o := columnOptions()
-					o.Codec, o.Recompress, o.SmallPageBytes, o.PageRows = parquet.Uncompressed, column.RecompressOtherCodecs, small, 50
+					o.Codec, o.SmallPageBytes, o.PageRows = parquet.Uncompressed, small, 50
 					out, _, err := spliceFiles(fuzzSchema(), Options{Column: o}, c.files...)
 					require.NoError(t, err)
 					if c.startsWithIndices {
