@@ -23,6 +23,7 @@ const zstdSlackBytes = 64
 type CodecPool struct {
 	codec    Codec
 	level    int
+	window   int // of zstd encoders in bytes; 0 selects the library's default
 	encoders FreeList[*zstd.Encoder]
 	decoders FreeList[*zstd.Decoder]
 }
@@ -33,6 +34,19 @@ const fastestLevel = 1
 // NewCodecPool returns a pool that uses the given level for codec c and the fastest level for
 // others.
 func NewCodecPool(c Codec, level int) *CodecPool { return &CodecPool{codec: c, level: level} }
+
+// Settings of NewStrongZstdPool. The window covers a page or a dictionary of the default size, in a quarter of the
+// memory that the library would allocate for each encoder.
+const (
+	strongZstdLevel       = 7
+	strongZstdWindowBytes = 2 << 20
+)
+
+// NewStrongZstdPool returns a pool for the zstd level that is worth its CPU time on data with long repetitions, such
+// as text. The next higher level of the library is several times slower again.
+func NewStrongZstdPool() *CodecPool {
+	return &CodecPool{codec: Zstd, level: strongZstdLevel, window: strongZstdWindowBytes}
+}
 
 func (p *CodecPool) levelOf(c Codec) int {
 	if c == p.codec {
@@ -172,11 +186,7 @@ func (p *CodecPool) Encode(c Codec, dst, src []byte) ([]byte, error) {
 		e, ok := p.encoders.Take()
 		if !ok {
 			var err error
-			e, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(p.levelOf(c))),
-				zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
-				// Otherwise data without matches, such as hex strings, is stored uncompressed.
-				zstd.WithAllLitEntropyCompression(true))
-			if err != nil {
+			if e, err = p.newZstdEncoder(); err != nil {
 				return nil, fmt.Errorf("open compressor: %w", err)
 			}
 		}
@@ -195,4 +205,17 @@ func (p *CodecPool) Encode(c Codec, dst, src []byte) ([]byte, error) {
 		return append(dst, arrowCodec.Encode(buf, src)...), nil
 	}
 	return append(dst, arrowCodec.EncodeLevel(buf, src, p.levelOf(c))...), nil
+}
+
+func (p *CodecPool) newZstdEncoder() (*zstd.Encoder, error) {
+	options := []zstd.EOption{
+		zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(p.levelOf(Zstd))),
+		zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
+		// Otherwise data without matches, such as hex strings, is stored uncompressed.
+		zstd.WithAllLitEntropyCompression(true),
+	}
+	if p.window > 0 {
+		options = append(options, zstd.WithWindowSize(p.window))
+	}
+	return zstd.NewWriter(nil, options...) //nolint:wrapcheck // wrapped by the caller
 }

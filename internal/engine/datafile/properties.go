@@ -28,7 +28,8 @@ const (
 	// smallPageBytes is the compressed size below which pages are merged. Readers pay a fixed cost for
 	// each page, which dominates the scan of smaller ones.
 	smallPageBytes = 16 << 10
-	// defaultZstdLevel is the fastest level, which takes 25% less time and produces files that are just as small.
+	// defaultZstdLevel is the fastest level. It is as good as Java's level 3 for many columns, but not for text,
+	// which gets a higher level unless the table sets one.
 	defaultZstdLevel = 1
 
 	defaultBloomRate = 0.01
@@ -40,15 +41,19 @@ var codecs = map[string]parquet.Codec{
 	"brotli": parquet.Brotli, "zstd": parquet.Zstd, "lz4_raw": parquet.LZ4Raw,
 }
 
-// BaseOptions returns the writer options that do not depend on a schema. The codec pool is new.
+// BaseOptions returns the writer options that do not depend on a schema. The codec pools are new.
 func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	codec, known := codecs[property.CodecName(props)]
 	if !known { // Planning skips such a table.
 		return splice.Options{}, fmt.Errorf("%s is %q, which cannot be written", property.CompressionCodecKey, property.CodecName(props))
 	}
 	level := compress.DefaultCompressionLevel
+	var strong *parquet.CodecPool
 	if codec == parquet.Zstd {
 		level = defaultZstdLevel
+		if props[property.CompressionLevelKey] == "" {
+			strong = parquet.NewStrongZstdPool()
+		}
 	}
 
 	// The default is v1, as in Iceberg Java. Velox and fastparquet cannot read nested columns from v2 pages.
@@ -56,7 +61,7 @@ func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	return splice.Options{
 		CreatedBy: createdBy, NoDictionary: !property.Bool(props, property.DictEnabledKey, true),
 		Column: column.Options{
-			Codecs: parquet.NewCodecPool(codec, props.GetInt(property.CompressionLevelKey, level)), Codec: codec, V2: isV2,
+			Codecs: parquet.NewCodecPool(codec, props.GetInt(property.CompressionLevelKey, level)), StrongCodecs: strong, Codec: codec, V2: isV2,
 			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
 			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
 			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),

@@ -21,8 +21,8 @@ const (
 )
 
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
-// It moves the pages that are complete, large enough and have the output's codec, unless a dictionary makes them
-// much smaller, and encodes the rest. The hints carry decisions over from the column's previous chunks.
+// It moves the pages that are complete, large enough and have the output's codec, unless a dictionary or a higher
+// compression level makes them much smaller, and encodes the rest. The hints carry decisions over from the column's previous chunks.
 //
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
 // depends on, even if that exceeds Options.DictionaryBytes.
@@ -36,7 +36,12 @@ func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 
 func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
 	plan := planMoves(inputs, o)
-	if plan.movesValues {
+	switch isWeak, err := plan.hasWeakCompression(inputs, o); {
+	case err != nil:
+		return nil, err
+	case isWeak:
+		plan = withoutMoves(inputs)
+	case plan.movesValues:
 		if out, err := tryEncoding(desc, inputs, hints, o); out != nil || err != nil {
 			return out, err
 		}
@@ -52,7 +57,7 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, hints 
 	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
-	chunk := newChunkWriter(desc, o, scratch)
+	chunk := newChunkWriter(desc, hints, o, scratch)
 	chunk.limit = limit
 	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
 	b.encoder.needsDictionary = p.isTrial
@@ -79,7 +84,7 @@ func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
 	defer o.Buffers.put(scratch)
 
 	return encodeWithin(limitOfVector(v, o), hints, o, func(limit expansionLimit, o Options) (*Output, error) {
-		e := newEncoder(newChunkWriter(v.desc, o, scratch), hints)
+		e := newEncoder(newChunkWriter(v.desc, hints, o, scratch), hints)
 		e.chunk.limit = limit
 		if err := e.encode(v); err != nil {
 			return nil, err
@@ -93,6 +98,7 @@ type movePlan struct {
 	pages      [][]bool // by input and page; nil if none of an input's pages is moved
 	dictionary bool     // the only input is moved entirely, with its dictionary
 
+	movedBytes  int64
 	movesValues bool // a moved page does not use a dictionary
 	isTrial     bool // see tryEncoding
 }
@@ -105,7 +111,7 @@ func planMoves(inputs []Input, o Options) movePlan {
 	plan := withoutMoves(inputs)
 	plan.dictionary = len(inputs) == 1 && canMoveWithDictionary(inputs[0], o)
 
-	var selectedBytes, movedBytes int64
+	var selectedBytes int64
 	for i, in := range inputs {
 		if in.Source == nil || in.Transform != nil || in.Source.splitsRows() {
 			continue
@@ -129,11 +135,11 @@ func planMoves(inputs []Input, o Options) movePlan {
 			}
 			plan.pages[i][n] = true
 			plan.movesValues = plan.movesValues || selfContained
-			movedBytes += int64(len(p.Raw))
+			plan.movedBytes += int64(len(p.Raw))
 		}
 	}
 
-	if 100*movedBytes < minMovedPercent*selectedBytes {
+	if 100*plan.movedBytes < minMovedPercent*selectedBytes {
 		return withoutMoves(inputs)
 	}
 	return plan

@@ -17,6 +17,7 @@ type chunkWriter struct {
 	scratch *buffers
 	out     *Output
 	limit   expansionLimit
+	levels  *levelChoices
 
 	summary       parquet.Summary
 	pageSummaries []parquet.Summary
@@ -24,8 +25,11 @@ type chunkWriter struct {
 	pageCounts    map[parquet.PageEncodingStats]int32
 }
 
-func newChunkWriter(desc parquet.ColumnDescriptor, o Options, scratch *buffers) *chunkWriter {
-	return &chunkWriter{desc: desc, opts: o, scratch: scratch, out: &Output{Codec: o.Codec}, pageCounts: make(map[parquet.PageEncodingStats]int32)}
+func newChunkWriter(desc parquet.ColumnDescriptor, hints *Hints, o Options, scratch *buffers) *chunkWriter {
+	return &chunkWriter{
+		desc: desc, opts: o, scratch: scratch, levels: &hints.levels,
+		out: &Output{Codec: o.Codec}, pageCounts: make(map[parquet.PageEncodingStats]int32),
+	}
 }
 
 // encodedPage is a data page before compression.
@@ -113,16 +117,17 @@ func (w *chunkWriter) moveBody(p *parquet.Page, h *parquet.PageHeader) (body []b
 // compress returns the levels followed by plain in the output's codec, and sets the sizes and the
 // checksum in h. The result has no spare capacity, because it is held until the chunk is written.
 func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (body []byte, err error) {
-	codec := w.out.Codec
-	if h.DataV2 != nil {
-		h.DataV2.IsCompressed = nil
-		if len(plain) == 0 { // Some codecs cannot decompress empty input.
-			h.DataV2.IsCompressed = new(false)
-			codec = parquet.Uncompressed
+	body = w.scratch.compressed[:0]
+	body = append(body, levels...)
+	if h.DataV2 != nil && len(plain) == 0 { // Some codecs cannot decompress empty input.
+		h.DataV2.IsCompressed = new(false)
+	} else {
+		if h.DataV2 != nil {
+			h.DataV2.IsCompressed = nil
 		}
-	}
-	if body, err = w.opts.Codecs.Encode(codec, append(w.scratch.compressed[:0], levels...), plain); err != nil {
-		return nil, err
+		if body, err = w.levels.of(h).compress(body, plain, w.opts); err != nil {
+			return nil, err
+		}
 	}
 	w.scratch.compressed = body
 

@@ -9,6 +9,7 @@ const decisionReuseCount = 7
 type Hints struct {
 	useDictionary cachedDecision
 	failedTrial   cachedDecision // see tryEncoding
+	levels        levelChoices
 }
 
 type cachedDecision struct {
