@@ -60,7 +60,11 @@ type inputReader struct {
 
 	copyTarget   string               // a sample output path for CanCopy
 	needsIndexes func() (bool, error) // caches hasIndexedInputs
-	columns      *schema.Schema       // of the first file, and therefore of the outputs
+
+	// These are set before the first row group is sent.
+	inputs  []snapshot.File
+	columns *schema.Schema   // of the first file, and therefore of the outputs
+	shared  splice.Encodings // see findSharedEncodings
 
 	splicedRows, splicedBytes int64 // since the last server-side copy
 
@@ -106,6 +110,7 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	queue := make(chan pendingFetch, prefetchFiles)
+	r.inputs = files
 	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(ctx, files) })
 	go r.fetchAll(ctx, files, queue)
 	loads := make(chan pendingLoad, 2*fetchConcurrency) // A file with one row group has two entries.
@@ -221,16 +226,22 @@ func (r *inputReader) loadAll(ctx context.Context, fail func(error), files <-cha
 }
 
 // admit decides whether a row group is copied server-side, and otherwise waits for the memory to load it. The first
-// determines the output schema.
+// determines the output schema and the shared encodings.
 func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if r.columns == nil {
 		r.columns = rg.File.Schema
+		if r.shared, err = r.findSharedEncodings(ctx, rg.File, r.inputs); err != nil {
+			return err
+		}
 	}
+
 	switch {
 	case !rg.IsCopy():
 	case !rg.MatchesSchema(r.columns):
 		r.countNotCopied(splice.RuleRepresentation)
+	case !rg.HasAllowedEncodings(r.withSharedEncodings(*r.copyOptions)):
+		r.countNotCopied(ruleEncoding)
 	case r.completesFragment(rg.RowGroup):
 		r.countNotCopied(ruleSmallRowGroups)
 	default:

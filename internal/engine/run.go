@@ -264,10 +264,10 @@ func (s *run) write(ctx context.Context) error {
 			return err
 		}
 
-		opts := s.opts // The reader is using the original.
+		opts := s.reader.withSharedEncodings(s.opts) // The reader is using the original.
 		opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
 		opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
-		newBuilder := func() *splice.Builder { return splice.NewBuilder(s.reader.columns, opts) }
+		newBuilder := func() *splice.Builder { return splice.NewBuilder(s.reader.columns, *opts) }
 		s.output.builder = newBuilder()
 		s.queue = &outputQueue{
 			output: s.output, share: s.share, work: work, newBuilder: newBuilder, measuresFirst: s.needsMeasurement(), forecast: s.output.position(),
@@ -277,7 +277,7 @@ func (s *run) write(ctx context.Context) error {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
 				rg = inputRowGroup{} // Its bytes must be collectable while the reader loads the next row group.
-				s.output.growth.inputUncompressed.Add(next.UncompressedBytes())
+				s.output.growth.addInput(next.RowGroup, opts)
 				if !yield(next) {
 					return
 				}

@@ -106,6 +106,7 @@ type growthLimit struct {
 	factor               int64 // 0 if the table's settings explain any growth
 	input                int64
 	inputUncompressed    atomic.Int64 // of the row groups that have been read
+	expandsDeltas        atomic.Bool  // see splice.RowGroup.ExpandsDeltas
 	output, uncompressed int64
 }
 
@@ -130,11 +131,20 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 	return props.GetInt(table.ParquetRowGroupLimitKey, lookupRowGroupRows) < lookupRowGroupRows
 }
 
+// addInput counts a row group that was read for outputs with the options o. It may be called concurrently with add.
+func (l *growthLimit) addInput(rg splice.RowGroup, o *splice.Options) {
+	l.inputUncompressed.Add(rg.UncompressedBytes())
+	if rg.ExpandsDeltas(o) {
+		l.expandsDeltas.Store(true)
+	}
+}
+
 // add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.
 func (l *growthLimit) add(built *splice.Built) error {
 	l.output += built.PageBytes
 	l.uncompressed += built.UncompressedBytes
-	if l.factor == 0 || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed.Load() {
+	isExplained := l.factor == 0 || l.expandsDeltas.Load()
+	if isExplained || l.output <= l.factor*l.input+growthSlackBytes || l.uncompressed <= l.factor*l.inputUncompressed.Load() {
 		return nil
 	}
 	return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf(

@@ -52,6 +52,20 @@ const (
 // IsDictionary reports whether values are indices into a dictionary.
 func (e Encoding) IsDictionary() bool { return e == PlainDictionary || e == RLEDictionary }
 
+// EncodingSet is a set of encodings, with one bit for each. The zero value is empty.
+type EncodingSet uint32
+
+// SetOf returns the set of the given encodings. It omits invalid ones.
+func SetOf(encodings ...Encoding) (s EncodingSet) {
+	for _, e := range encodings {
+		s |= 1 << uint32(e)
+	}
+	return s
+}
+
+// Has reports whether e is in the set.
+func (s EncodingSet) Has(e Encoding) bool { return s&SetOf(e) != 0 }
+
 // Codec is a compression codec.
 type Codec int32
 

@@ -21,7 +21,7 @@ const (
 )
 
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
-// It moves the pages that are complete, large enough and have the output's codec, unless a dictionary or a higher
+// It moves the pages that are complete, large enough and have a suitable codec and encoding, unless a dictionary or a higher
 // compression level makes them much smaller, and encodes the rest. The hints carry decisions over from the column's previous chunks.
 //
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
@@ -146,8 +146,8 @@ func planMoves(inputs []Input, o Options) movePlan {
 }
 
 // suitsOutput reports whether a page of the source has the form that the output's pages must have.
-func (s *Source) suitsOutput(_ *parquet.Page, o Options) bool {
-	return s.Chunk.Codec == o.Codec
+func (s *Source) suitsOutput(p *parquet.Page, o Options) bool {
+	return s.Chunk.Codec == o.Codec && o.allowsPage(s.desc, p.Header.Type, p.Encoding())
 }
 
 // isSmall reports whether a page should be merged with its neighbors.

@@ -27,6 +27,8 @@ type Options struct {
 	Codec parquet.Codec
 	// Recompress compresses moved pages again, since pages do not record their compression level.
 	Recompress bool
+	// SharedEncodings has the SpecialEncodings that the column has in every input of the rewrite. The output may keep them.
+	SharedEncodings parquet.EncodingSet
 	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
 	// of being moved.
 	SmallPageBytes int
@@ -44,7 +46,8 @@ type Options struct {
 	DictionaryBytes int
 	// MayExpand makes Build treat several inputs like one, for a caller that cannot divide them.
 	MayExpand bool
-	// Encoding is used for pages without a dictionary. If nil, it is the inputs' encoding.
+	// Encoding is used for pages without a dictionary. If nil, it is the inputs' encoding if that is allowed, and
+	// otherwise PLAIN.
 	Encoding *parquet.Encoding
 }
 

@@ -114,6 +114,8 @@ func (e *encoder) valueEncoding(v *Vector) parquet.Encoding {
 	switch {
 	case e.opts.Encoding != nil:
 		return *e.opts.Encoding
+	case !e.opts.allowedEncodings().Has(v.encoding):
+		return parquet.Plain
 	case v.encoding == parquet.RLE && !e.opts.V2:
 		return parquet.Plain // Other writers use RLE for Booleans only in v2 pages.
 	case v.encoding == parquet.DeltaByteArray && e.desc.Type == parquet.FixedLenByteArray:

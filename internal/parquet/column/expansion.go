@@ -21,6 +21,7 @@ type expansionLimit struct {
 
 // limitOfInputs returns the limit for concatenating inputs.
 func limitOfInputs(inputs []Input, o Options) (l expansionLimit) {
+	var encodings parquet.EncodingSet
 	for _, in := range inputs {
 		if in.Source == nil {
 			continue
@@ -30,12 +31,17 @@ func limitOfInputs(inputs []Input, o Options) (l expansionLimit) {
 		for n, rows := range in.Source.pageRows {
 			if in.Rows.count(rows.from, rows.to) > 0 {
 				l.add(&chunk.Pages[n])
+				encodings |= parquet.SetOf(chunk.Pages[n].Encoding())
 			}
 		}
 		if d := chunk.Dictionary; d != nil && o.DictionaryBytes > 0 {
 			l.add(d)
 			l.dictionaryBytes = max(l.dictionaryBytes, 2*int(d.Header.Uncompressed)) // A conversion can widen values.
 		}
+	}
+
+	if o.ExpandsDeltas(encodings) { // No division of the inputs would prevent that growth.
+		l.dictionaryBytes = 0
 	}
 	return l
 }

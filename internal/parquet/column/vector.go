@@ -36,7 +36,7 @@ type Vector struct {
 	rep       []byte
 	rowStarts []uint32 // first slot of each row; maintained by append
 
-	// encoding is the encoding that the inputs used in place of PLAIN, if any. The output keeps it.
+	// encoding is the encoding that the inputs used in place of PLAIN, if any. The output may keep it.
 	encoding parquet.Encoding
 
 	// The pages of a chunk share a dictionary, which append copies into the pool only once.

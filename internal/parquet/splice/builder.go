@@ -24,6 +24,8 @@ type Options struct {
 	Fields map[int]FieldOptions
 	// NoDictionary applies to the columns that are not in Fields.
 	NoDictionary bool
+	// SharedEncodings has the encodings that all inputs of the rewrite have, and that the outputs may keep.
+	SharedEncodings Encodings
 	// SortingColumns is recorded for each row group that Builder.Encode builds.
 	SortingColumns []parquet.SortingColumn
 	// CopyMode controls which row groups PrepareCopy accepts.
@@ -65,6 +67,9 @@ func (o *Options) columnOptions(c schema.Column) column.Options {
 	out := o.Column
 	if field, found := o.Fields[c.ID]; field.NoDictionary || !found && o.NoDictionary {
 		out.DictionaryBytes = 0
+	}
+	if len(o.SharedEncodings) > 0 {
+		out.SharedEncodings = o.SharedEncodings[c.Name()]
 	}
 	if c.ID == iceberg.RowIDFieldID { // Row IDs are unique and often consecutive.
 		out.DictionaryBytes = 0

@@ -67,7 +67,7 @@ func TestWriter_MixedCodecs(t *testing.T) {
 	out, w, err := spliceFiles(fuzzSchema(), Options{Column: o}, files...)
 	require.NoError(t, err)
 	assertSameValues(t, out, files...)
-	assert.Positive(t, w.metrics.Pages.Recompressed)
+	assert.Positive(t, w.metrics.Pages.Encoded)
 	assert.Positive(t, w.metrics.Pages.Moved)
 }
 
@@ -169,6 +169,8 @@ func dataPages(t *testing.T, sc *iceberg.Schema, raw []byte) map[parquet.Encodin
 	return out
 }
 
+var deltaEncodings = parquet.SetOf(parquet.DeltaBinaryPacked, parquet.DeltaLengthByteArray, parquet.DeltaByteArray)
+
 func TestWriter_MergesDeltaPages(t *testing.T) {
 	for _, version := range []string{"v1", "v2"} {
 		delta := map[parquet.Encoding]int{parquet.DeltaBinaryPacked: 1, parquet.DeltaLengthByteArray: 1, parquet.Plain: 1}
@@ -186,6 +188,7 @@ func TestWriter_MergesDeltaPages(t *testing.T) {
 				}
 				o := columnOptions()
 				o.V2, o.DictionaryBytes = version == "v2", 0
+				o.SharedEncodings = deltaEncodings
 				if nulls == "all" { // Pages without values do not pass on their encoding.
 					want = map[parquet.Encoding]int{parquet.Plain: 4}
 				}
@@ -209,6 +212,7 @@ func TestWriter_RespectsPageSize(t *testing.T) {
 
 		o := columnOptions()
 		o.DictionaryBytes = 0
+		o.SharedEncodings = deltaEncodings
 		o.PageBytes = 2000 // five files of 50 numbers
 		out, _, err := spliceFiles(fuzzSchema(), Options{Column: o}, files...)
 		require.NoError(t, err)

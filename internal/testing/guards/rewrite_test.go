@@ -116,8 +116,8 @@ var rewriteGuards = []guard{
 	{
 		name:        "a group that would grow many times is skipped",
 		file:        "internal/engine/sizing.go",
-		snippet:     "if l.factor == 0 ||",
-		replacement: "if true ||",
+		snippet:     "isExplained := l.factor == 0 ||",
+		replacement: "isExplained := true ||",
 		test:        "TestGrowth_SkipsGroupUnlessSettingsExplainIt",
 	},
 	{
