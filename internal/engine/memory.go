@@ -1,11 +1,13 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 )
@@ -20,10 +22,10 @@ const (
 	rowGroupsInMemory = 3
 	// sortWorkerBytes is what a sort, which fills its share, leaves for the buffers of each worker beyond the second.
 	sortWorkerBytes = 8 << 20
-	// pageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
-	pageCopies = 3
 	// fetchReserveBytes is room for files that are being fetched.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
+	// retryMemoryFactor is how much more memory a group gets after each attempt that had too little.
+	retryMemoryFactor = 4
 	// aheadDivisor limits that room to a part of what the largest row group leaves.
 	aheadDivisor = 6
 	// minWorkBytes is the least for the row group being assembled, and for a sort.
@@ -48,7 +50,7 @@ type groupMemory struct {
 	fragments int64 // small row groups that wait to be merged, in place of a large one being encoded
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // the inputs of the row group being assembled
-	page      int64 // the largest input page, decompressed
+	page      int64 // the largest input page, decompressed; it leaves no room for another large one
 	reader    int64 // all loaded inputs
 	sort      int64 // the sorter; 0 if the group is not sorted
 	total     int64
@@ -76,34 +78,33 @@ func largestRowGroup(g planner.Group) (largest int64) {
 	return largest + largest/8 // Split offsets do not cover columns that are stored out of place.
 }
 
-// reserveGroupMemory waits for the memory to rewrite g. With isExclusive, that is all of it, and one worker
-// gets all that is meant for pages. The caller must call release.
+// maxGroupMemory returns the live memory of a group that has the Rewriter to itself.
+func (r *Rewriter) maxGroupMemory() int64 {
+	return cmp.Or(r.opts.Memory, retryMemoryFactor*defaultGroupMemory) * planner.LivePercent / 100
+}
+
+// reserveGroupMemory waits for the memory to rewrite g, and for at least the given live bytes. The caller must
+// call release.
 func (r *Rewriter) reserveGroupMemory(
-	ctx context.Context, tbl *table.Table, g planner.Group, isSorted, isExclusive bool,
+	ctx context.Context, tbl *table.Table, g planner.Group, isSorted bool, least int64,
 ) (m groupMemory, release func(), err error) {
 	// A sort uses all that it can get without delaying other groups. Bin-packing needs little.
 	largest := largestRowGroup(g)
-	share := r.groupShare()
-	want := share
-	switch {
-	case isExclusive:
-		want = max(r.opts.Memory, 2*share)
-	case !isSorted:
-		rowGroup := max(defaultMaxRowGroupBytes, min(share, maxRowGroupBytes(tbl.Properties(), g.Target())))
-		want = min(share, rowGroupsInMemory*rowGroup+fetchReserveBytes)
+	want := r.groupShare()
+	if !isSorted {
+		rowGroup := max(defaultMaxRowGroupBytes, min(want, maxRowGroupBytes(tbl.Properties(), g.Target())))
+		want = min(want, rowGroupsInMemory*rowGroup+fetchReserveBytes)
 	}
-	live, release, err := r.reserve(ctx, max(want, minGroupMemory, rowGroupsInMemory*largest+fetchReserveBytes))
+	live, release, err := r.reserve(ctx, max(want, least, minGroupMemory, rowGroupsInMemory*largest+fetchReserveBytes))
 	if err != nil {
 		return m, nil, err
 	}
 
 	p := r.parallelismFor(live)
-	if m.workers = int(p.workers); isExclusive {
-		m.workers = 1
-	}
+	m.workers = int(p.workers)
 	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.
 	m.total = live
-	m.page = p.workerBytes / int64(pageCopies*m.workers)
+	m.page = p.workerBytes / column.PageCopies
 
 	// A row group that needs more than its third is loaded alone, and written in parts. A file that is
 	// fetched whole must fit even if its split offsets are wrong.

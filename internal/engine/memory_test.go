@@ -15,8 +15,13 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet"
+	"github.com/apache/arrow-go/v18/parquet/compress"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -275,4 +280,71 @@ func TestMemory_LargeFooters(t *testing.T) {
 		require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupLimitKey: "1000000"}))
 	})
 	runChild(t, e)
+}
+
+// addSinglePageFile adds a file whose strings are one page of the given size, as DuckDB writes them.
+func (e *fixture) addSinglePageFile(pageBytes int) {
+	e.T.Helper()
+	const width = 1 << 10
+	withIDs, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+	require.NoError(e.T, err)
+	b := array.NewRecordBuilder(memory.DefaultAllocator, withIDs)
+	defer b.Release()
+	for i := range pageBytes / width {
+		b.Field(0).(*array.Int64Builder).Append(int64(i))
+		b.Field(1).(*array.StringBuilder).Append(fmt.Sprintf("%0*d", width, rand.Int64()))
+	}
+	rec := b.NewRecordBatch()
+	defer rec.Release()
+
+	var raw bytes.Buffer
+	props := parquet.NewWriterProperties(parquet.WithDataPageSize(1<<30), parquet.WithDictionaryDefault(false), parquet.WithCompression(compress.Codecs.Snappy))
+	w, err := pqarrow.NewFileWriter(withIDs, &raw, props, pqarrow.DefaultWriterProps())
+	require.NoError(e.T, err)
+	require.NoError(e.T, w.Write(rec))
+	require.NoError(e.T, w.Close())
+	e.addRawFile(raw.Bytes(), rec.NumRows())
+}
+
+func TestMemory_LargePagesKeepTheWorkers(t *testing.T) {
+	testenv.SkipIfShort(t)
+	setCPUs(t, 16)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for range 2 {
+		e.addSinglePageFile(33 * mib)
+	}
+	planned := e.plan(planner.Options{RewriteAll: true})
+
+	for name, c := range map[string]struct {
+		groups    int
+		wantRetry bool
+	}{
+		"the only group":         {groups: 1},
+		"one of 16 groups":       {groups: 16},
+		"a share below its page": {groups: 64, wantRetry: true},
+	} {
+		var logged bytes.Buffer
+		r := New(Options{Memory: 4 << 30, Parallel: c.groups, Logger: zerolog.New(&logged).Level(zerolog.InfoLevel)})
+		results, err := r.RewritePart(t.Context(), e.Load(), tableio.New(), planned.Groups, c.groups)
+		require.NoError(t, err)
+		require.NoError(t, results[0].Err, name)
+		assert.Equal(t, boolToInt(c.wantRetry), strings.Count(logged.String(), "starts again with more memory"), name)
+	}
+
+	base, release, err := New(Options{Memory: 4 << 30}).reserveGroupMemory(t.Context(), e.Load(), planned.Groups[0], false, 0)
+	require.NoError(t, err)
+	defer release()
+	assert.Equal(t, 16, base.workers)
+	assert.Greater(t, base.page, int64(8*33*mib), "many workers can hold such a page at once")
+}
+
+// All workers together would hold several times the budget.
+func TestMemory_ManyWorkersWithLargePages(t *testing.T) {
+	testenv.Integration(t)
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{table.ParquetRowGroupLimitKey: "20000"})
+	for range 8 {
+		e.addSinglePageFile(18 * mib)
+	}
+	runChild(t, e, "GOMAXPROCS=64")
+	runChild(t, e, "GOMAXPROCS=64", childAloneEnv+"=1")
 }

@@ -218,12 +218,16 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 			return errors.Join(err, removeErr)
 		}
 
-		switch rule := ruleOf(err); {
+		rule := ruleOf(err)
+		needsMemory := rule == column.RuleMemory || rule == splice.RuleTooManyRuns
+		switch {
 		case !a.mixesNullability && rule == schema.RuleNullability:
 			a.mixesNullability = true
 			continue
-		case !a.isExclusive && (rule == column.RuleMemory || rule == splice.RuleTooManyRuns):
-			a.isExclusive = true
+		case needsMemory && a.leastMemory < r.maxGroupMemory():
+			a.leastMemory = min(retryMemoryFactor*max(a.leastMemory, r.groupShare()), r.maxGroupMemory())
+			r.opts.Logger.Info().Err(err).Str("group", res.Group.ID).Int64("memory", planner.WithGCHeadroom(a.leastMemory)).
+				Msg("group starts again with more memory, so fewer groups run concurrently")
 			continue
 		case rule == splice.RuleTooManyRuns, rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0:
 			return fmt.Errorf("%w; raise --memory", err)
@@ -260,7 +264,7 @@ func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *R
 	// After a second failure, reading every file is cheaper than one attempt for each corrupt one.
 	var decodeWithin *groupMemory
 	if len(res.Skipped) > 0 {
-		memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, false, true)
+		memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, false, r.maxGroupMemory())
 		if err != nil {
 			return nil, err
 		}

@@ -47,8 +47,8 @@ type run struct {
 
 // attempt holds what earlier attempts have shown that a group needs.
 type attempt struct {
-	isExclusive      bool // it waits for all of the memory
-	mixesNullability bool // the outputs cannot adopt the required columns of the first input
+	leastMemory      int64 // in live bytes; 0 in the first attempt
+	mixesNullability bool  // the outputs cannot adopt the required columns of the first input
 }
 
 // tableSettings holds what the groups of one table share, because creating it costs more than a tiny group does.
@@ -114,7 +114,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		}
 		defer release()
 	}
-	memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, len(order.Keys) > 0, a.isExclusive)
+	memory, release, err := r.reserveGroupMemory(ctx, src.Table, res.Group, len(order.Keys) > 0, a.leastMemory)
 	if err != nil {
 		return err
 	}
@@ -159,6 +159,7 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	// Complete the table's writer options.
 	opts.Column.Buffers = &column.Buffers{}
 	opts.Column.MaxInputPageBytes = s.memory.page
+	opts.Column.PageMemory = s.share.pages
 	opts.Workers = s.share.workers
 	opts.CopyMode = cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto)
 	opts.BeforeChunk = s.rewriter.faults.BeforeChunk

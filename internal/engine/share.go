@@ -5,6 +5,7 @@ import (
 	"runtime"
 
 	"compactor/internal/parallel"
+	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
 )
 
@@ -48,8 +49,10 @@ type parallelism struct {
 // parallelismFor divides the share of a group that has reserved the given live memory.
 func (r *Rewriter) parallelismFor(live int64) parallelism {
 	// Twice a fair part of the CPUs keeps them busy while other groups wait for the object store.
-	cpus := runtime.GOMAXPROCS(0)
-	workers := int64(min(cpus, max(2, 2*cpus/r.concurrentGroups())))
+	// A group with more than its share of the memory keeps others from running, and takes their CPUs.
+	cpus := int64(runtime.GOMAXPROCS(0))
+	shares := max(1, live/r.groupShare())
+	workers := min(cpus, max(2, 2*cpus*shares/int64(r.concurrentGroups())))
 
 	share := max(live, r.groupShare())
 	p := parallelism{queueBytes: min((share-live)*maxQueuePercent/100, workers*queueBytesPerWorker)}
@@ -66,12 +69,16 @@ type resourceShare struct {
 
 	workers *parallel.Semaphore
 	inputs  *parallel.Semaphore // bytes of loaded inputs
+	pages   *parallel.Semaphore // see column.Options.PageMemory
 	extra   int64               // live bytes beyond base
 }
 
 // newResourceShare returns the share of a group that has reserved base. The caller must call release.
 func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
-	s := &resourceShare{rewriter: r, base: base, workers: parallel.NewSemaphore(int64(base.workers)), inputs: parallel.NewSemaphore(base.reader)}
+	s := &resourceShare{
+		rewriter: r, base: base, workers: parallel.NewSemaphore(int64(base.workers)),
+		inputs: parallel.NewSemaphore(base.reader), pages: parallel.NewSemaphore(column.PageCopies * base.page),
+	}
 	s.grow()
 	return s
 }
@@ -88,8 +95,8 @@ func (s *resourceShare) grow() {
 
 	s.inputs.Grow((p.queueBytes - s.extra) / 2)
 	s.extra = p.queueBytes
-	workers := min(p.workers, p.workerBytes/(pageCopies*max(1, s.base.page))) // The limit on pages cannot shrink.
-	s.workers.Grow(max(0, workers-s.workers.Size()))
+	s.workers.Grow(max(0, p.workers-s.workers.Size()))
+	s.pages.Grow(max(0, p.workerBytes-s.pages.Size()))
 }
 
 // outputBytes returns the limit for all row groups that are being built or wait to be written.

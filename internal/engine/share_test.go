@@ -15,7 +15,7 @@ func TestResourceShare_TakesOverFromFinishedGroups(t *testing.T) {
 		r := New(Options{Memory: 3 << 30, Parallel: 16})
 		r.unfinished = &atomic.Int64{}
 		r.unfinished.Store(100)
-		base, release, err := r.reserveGroupMemory(t.Context(), tbl, planned.Groups[0], isSorted, false)
+		base, release, err := r.reserveGroupMemory(t.Context(), tbl, planned.Groups[0], isSorted, 0)
 		require.NoError(t, err)
 		share := r.newResourceShare(base)
 		assert.EqualValues(t, 2, share.workers.Size())

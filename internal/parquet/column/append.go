@@ -7,9 +7,6 @@ import (
 	"compactor/internal/parallel"
 )
 
-// concurrentPageBytes is the size of a page above which it counts as several when pages are decoded concurrently.
-const concurrentPageBytes = 4 << 20
-
 // pageRun is the data pages [from, to) of an input.
 type pageRun struct {
 	in       Input
@@ -38,6 +35,9 @@ func appendRuns(runs []pageRun, in Input) []pageRun {
 // Append decodes the selected rows of an input and appends them. It returns ErrTooLarge before
 // Size exceeds maxBytes. After an error the vector must be discarded or truncated.
 func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
+	release := o.reservePages(decodingBytes(in))
+	defer release()
+
 	var room atomic.Int64
 	room.Store(maxBytes - v.Size())
 	return v.appendRun(in.allPages(), o, &room, func() error { return nil })
@@ -47,16 +47,16 @@ func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 // subtracts its growth from room, which several vectors may share, and fails before that becomes negative.
 func (v *Vector) AppendAll(ctx context.Context, inputs []Input, o Options, workers int, room *atomic.Int64) error {
 	var runs []pageRun
-	largest := int64(concurrentPageBytes)
 	for _, in := range inputs {
 		runs = appendRuns(runs, in)
-		if in.Source != nil {
-			dictionary, data := in.Source.PageBytes()
-			largest = max(largest, dictionary+data)
-		}
 	}
 
-	workers = int(int64(workers) * concurrentPageBytes / largest)
+	// A large page counts as several.
+	largest := decodingBytes(inputs...)
+	workers = int(int64(workers) * ordinaryPageBytes / max(largest, ordinaryPageBytes))
+	release := o.reservePages(largest)
+	defer release()
+
 	return parallel.InOrder(ctx, workers, runs, func(_ context.Context, run pageRun, awaitTurn func() error) error {
 		return v.appendRun(run, o, room, awaitTurn)
 	})

@@ -50,11 +50,14 @@ func BloomFilter(desc parquet.ColumnDescriptor, chunk *Output, size int64, o Opt
 	filter := metadata.NewBloomFilter(uint32(size), uint32(size), memory.DefaultAllocator)
 	defer filter.Release()
 
+	in := Input{Source: source, Rows: Selection{To: chunk.Rows}}
+	release := o.reservePages(decodingBytes(in))
+	defer release()
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
 	hashedDictionary := false
-	err = scratch.decoder.decodeAll(desc, Input{Source: source, Rows: Selection{To: chunk.Rows}}, o.Codecs, func(page *Vector) error {
+	err = scratch.decoder.decodeAll(desc, in, o.Codecs, func(page *Vector) error {
 		if page.dictionary != nil && hashedDictionary {
 			return nil
 		}

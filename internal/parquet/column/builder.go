@@ -27,6 +27,9 @@ const (
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
 // depends on, even if that exceeds Options.DictionaryBytes.
 func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+	release := o.reservePages(decodingBytes(inputs...))
+	defer release()
+
 	limit := limitOfInputs(inputs, o)
 	if len(inputs) > 1 && !o.MayExpand {
 		return build(desc, inputs, hints, o, limit)

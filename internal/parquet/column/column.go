@@ -3,6 +3,7 @@ package column
 import (
 	"errors"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 )
 
@@ -34,6 +35,8 @@ type Options struct {
 	SmallPageBytes int
 	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means parquet.MaxPageBytes.
 	MaxInputPageBytes int64
+	// PageMemory, if set, limits the bytes that concurrent calls use for pages that are larger than usual.
+	PageMemory *parallel.Semaphore
 
 	// The remaining options apply only to the pages that are encoded.
 

@@ -111,6 +111,8 @@ func (s *Source) countRows(p *parquet.Page, o Options) (rows int, startsRow bool
 		return int(s.rows), true, nil // Repeated columns are always decoded, which checks this.
 	}
 
+	release := o.reservePages(int64(p.Header.Uncompressed))
+	defer release()
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 

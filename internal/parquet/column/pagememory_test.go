@@ -1,0 +1,34 @@
+package column
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/parallel"
+)
+
+func TestReservePages_LimitsOnlyLargePages(t *testing.T) {
+	const largePage = 33 << 20
+	for pageBytes, want := range map[int64]int64{ordinaryPageBytes: 5, largePage: 2, 10 * largePage: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			o := Options{PageMemory: parallel.NewSemaphore(2 * PageCopies * largePage)}
+			var holders atomic.Int64
+			done := make(chan struct{})
+			defer close(done)
+			for range 5 {
+				go func() {
+					release := o.reservePages(pageBytes)
+					defer release()
+					holders.Add(1)
+					<-done
+				}()
+			}
+
+			synctest.Wait()
+			require.Equal(t, want, holders.Load())
+		})
+	}
+}
