@@ -38,6 +38,7 @@ type outputWriter struct {
 	storage iceio.WriteFileIO
 	builder *splice.Builder // set once the schema is known
 	sizer   *sizer
+	limits  rowGroupLimits
 	growth  growthLimit
 	held    heldFragments   // precede all further rows
 	suffix  string          // of file names
@@ -161,8 +162,8 @@ func (w *outputWriter) writeHeld(ctx context.Context) error {
 	return w.write(ctx, w.held.take(), false)
 }
 
-// place appends a row group to the open file or to a new one. If either would be outside the target
-// range, it splits the row group.
+// place appends a row group to the open file or to a new one. It splits a row group that exceeds the table's size
+// for row groups, or that would put either file outside the target range.
 func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) error {
 	target := w.sizer.target
 	fits := func() bool { return max(w.size(), w.builder.EmptyFileSize())+built.Size <= target.Max }
@@ -171,44 +172,63 @@ func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) e
 			return err
 		}
 	}
-	if !fits() {
-		if placed, err := w.placeParts(ctx, r.split(), built.Size); placed || err != nil {
+
+	if !fits() || w.limits.isOversized(built.PageBytes) {
+		parts, err := w.buildParts(ctx, r.split(), built.Size)
+		if err != nil {
 			return err
 		}
+		if len(parts) > 0 {
+			return w.placeParts(ctx, parts)
+		}
+	}
+
+	if !fits() {
 		if err := w.close(ctx); err != nil {
 			return err
 		}
 	}
-
 	if err := w.growth.add(built); err != nil {
 		return err
 	}
 	return w.append(built.Rows, built.Size, func() error { return w.writer.Write(ctx, built) })
 }
 
-// placeParts places the parts of a row group of the given size, unless they are much larger than that.
-func (w *outputWriter) placeParts(ctx context.Context, parts []rows, whole int64) (placed bool, err error) {
-	built := make([]*splice.Built, len(parts))
-	size := int64(0)
-	for i, part := range parts {
-		if built[i], err = part.build(ctx, w.builder); errors.Is(err, column.ErrExpanded) {
-			return false, nil
-		} else if err != nil {
-			return false, err
+// builtPart is a part of a row group that was split.
+type builtPart struct {
+	rows  rows
+	built *splice.Built
+}
+
+// buildParts builds the parts of a row group of the given size. It returns nil if they are much larger than that.
+func (w *outputWriter) buildParts(ctx context.Context, parts []rows, whole int64) (out []builtPart, _ error) {
+	var size int64
+	for _, part := range parts {
+		built, err := part.build(ctx, w.builder)
+		if errors.Is(err, column.ErrExpanded) {
+			return nil, nil
 		}
-		size += built[i].Size
-	}
-	if len(parts) == 0 || 100*(size-whole) > maxSplitGrowthPercent*whole {
-		return false, nil
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, builtPart{part, built})
+		size += built.Size
 	}
 
-	for i, part := range parts {
-		if err := w.place(ctx, part, built[i]); err != nil {
-			return false, err
-		}
-		built[i] = nil
+	if 100*(size-whole) > maxSplitGrowthPercent*whole {
+		return nil, nil
 	}
-	return true, nil
+	return out, nil
+}
+
+func (w *outputWriter) placeParts(ctx context.Context, parts []builtPart) error {
+	for i, part := range parts {
+		parts[i] = builtPart{} // Its pages must be collectable if it is split again.
+		if err := w.place(ctx, part.rows, part.built); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copyRowGroup appends a row group by server-side copy.

@@ -22,6 +22,9 @@ const (
 	// maxFragmentPercent is the part of the preferred size below which an input row group is merged with its neighbors
 	// instead of being copied. It is less than half, so that the outputs of earlier runs are copied.
 	maxFragmentPercent = 35
+	// maxOvershootPercent is how far a row group may exceed the limit before it is split. Its size is only estimated
+	// in advance, and two halves would be further from the limit than a slightly larger row group is.
+	maxOvershootPercent = 33
 )
 
 // maxRowGroupBytes returns the size limit for the row groups of a table, given enough memory.
@@ -33,17 +36,20 @@ func maxRowGroupBytes(props iceberg.Properties, target planner.Target) int64 {
 type rowGroupLimits struct {
 	rows, bytes int64
 	inputBytes  int64 // above which an input row group is divided
+	tableBytes  int64 // like inputBytes, but regardless of memory
 	isAuto      bool  // the table leaves the size to the writer
 	hasKey      bool  // the table's owner chose an order, presumably for lookups
 }
 
 func newRowGroupLimits(tbl *table.Table, g planner.Group, memory int64) rowGroupLimits {
 	props := tbl.Properties()
-	bytes := min(maxRowGroupBytes(props, g.Target()), memory)
+	tableBytes := maxRowGroupBytes(props, g.Target())
+	bytes := min(tableBytes, memory)
 	return rowGroupLimits{
 		rows:       int64(props.GetInt(table.ParquetRowGroupLimitKey, max(table.ParquetRowGroupLimitDefault, int(bytes/minRowBytes)))),
 		bytes:      min(bytes, g.Target().Size/2),
 		inputBytes: bytes,
+		tableBytes: tableBytes,
 		isAuto:     props[table.ParquetRowGroupLimitKey] == "" && props[table.ParquetRowGroupSizeBytesKey] == "",
 		hasKey:     g.HasRequestedOrder() || !tbl.SortOrder().IsUnsorted(),
 	}
@@ -59,6 +65,11 @@ func (l rowGroupLimits) preferredRows(bytesPerRow float64) int64 {
 		rows = min(rows, max(lookupRowGroupRows, rowsIn(lookupRowGroupBytes, bytesPerRow)))
 	}
 	return min(rows, rowsIn(scanRowGroupBytes, bytesPerRow))
+}
+
+// isOversized reports whether a row group of the given size should be split.
+func (l rowGroupLimits) isOversized(bytes int64) bool {
+	return 100*(bytes-l.tableBytes) > maxOvershootPercent*l.tableBytes
 }
 
 // isFragment reports whether rows of the given size are too few for a row group of their own.

@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"encoding/hex"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/planner"
+	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/rewritetest"
 	"compactor/internal/testing/testenv"
 )
@@ -120,5 +123,48 @@ func TestRewrite_TrailingWideRows(t *testing.T) {
 		data, _ := e.Files()
 		assert.Len(t, data, 2)
 		assert.Empty(t, e.plan(o).Groups)
+	}
+}
+
+// rowGroupSizes returns the compressed size of each row group of the only output, according to its split offsets.
+func rowGroupSizes(t *testing.T, res Result) (sizes []int64) {
+	t.Helper()
+	require.Len(t, res.Outputs, 1)
+	offsets := append(res.Outputs[0].SplitOffsets(), res.Outputs[0].FileSizeBytes())
+	for i := range offsets[1:] {
+		sizes = append(sizes, offsets[i+1]-offsets[i])
+	}
+	return sizes
+}
+
+// The large rows are spread evenly over the inputs, so neither those nor the earlier row groups predict the last.
+func TestRowGroups_KeepTheirSizeIfLargeRowsSortLast(t *testing.T) {
+	testenv.SkipIfShort(t)
+	const rows, limit = 20_000, 128 << 10
+	for name, largeRowBytes := range map[string]int{"skewed": 10_000, "uniform": 20} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+			b, random := e.NewRecordBuilder(), rand.NewChaCha8([32]byte{})
+			defer b.Release()
+			for id := range int64(rows) {
+				value := make([]byte, 20)
+				if id%100 == 0 {
+					id += rows
+					value = make([]byte, largeRowBytes)
+				}
+				_, _ = random.Read(value)
+				b.Field(0).(*array.Int64Builder).Append(id)
+				b.Field(1).(*array.StringBuilder).Append(hex.EncodeToString(value))
+			}
+			e.AppendBatch(b.NewRecordBatch())
+			e.Commit(func(tx *table.Transaction) {
+				require.NoError(t, tx.SetProperties(iceberg.Properties{table.ParquetRowGroupSizeBytesKey: strconv.Itoa(limit)}))
+			})
+
+			res := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true, SortBy: "id"}), Options{Verify: true})[0]
+			sizes := rowGroupSizes(t, res)
+			assert.Less(t, slices.Max(sizes), int64(limit*3/2), sizes)
+			assert.Greater(t, res.BytesOut/int64(len(sizes)), int64(limit/3), sizes)
+		})
 	}
 }

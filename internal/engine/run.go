@@ -179,6 +179,7 @@ func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	s.limits = newRowGroupLimits(s.tbl, s.group, s.memory.output)
 	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
 	s.output.onAppend = s.reportWritten
+	s.output.limits = s.limits
 	s.output.held = heldFragments{limits: s.limits, maxBytes: s.memory.fragments}
 	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.share)
 	s.reader.deleted = deleted
@@ -298,12 +299,11 @@ func (s *run) write(ctx context.Context) error {
 }
 
 // needsMeasurement reports whether the size of the inputs is a poor basis for several row groups. The table's settings may
-// make them far larger, sorting may make them miss the table's size, or a file may have too few to make up for an error.
+// make them far larger than their memory, or a file may have too few to make up for an error.
 func (s *run) needsMeasurement() bool {
 	mayExpand := s.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(s.tbl.Properties())
-	mayMissSize := s.isSorted() && !s.limits.isAuto
 	hasFewPerFile := s.group.Outputs > 1 && s.limits.bytes > s.group.Target().Size/4
-	return mayExpand || mayMissSize || hasFewPerFile
+	return mayExpand || hasFewPerFile
 }
 
 // takePending removes and returns the pending row groups. The caller must release their cost from s.share.inputs.

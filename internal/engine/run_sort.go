@@ -136,6 +136,6 @@ func (r sortedRows) split() []rows {
 	if r.Rows() < 2 {
 		return nil
 	}
-	before, after := r.Split(int(r.Rows() / 2))
+	before, after := r.Halve()
 	return []rows{sortedRows{before}, sortedRows{after}}
 }

@@ -82,7 +82,7 @@ func encodeWithin(l expansionLimit, hints *Hints, o Options, encode func(expansi
 // EncodedSizeBound returns an upper estimate of the memory for encoding the rows of v.
 func (v *Vector) EncodedSizeBound(o Options) int64 {
 	if l := limitOfVector(v, o); l.dictionaryBytes > 0 {
-		return min(v.expandedSize(), maxExpansion*l.uncompressed+expansionSlackBytes)
+		return min(v.ExpandedSize(), maxExpansion*l.uncompressed+expansionSlackBytes)
 	}
-	return v.expandedSize()
+	return v.ExpandedSize()
 }

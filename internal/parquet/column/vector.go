@@ -357,8 +357,8 @@ func (v *Vector) Capacity() int64 {
 	return int64(slotBytes*(cap(v.slots)+cap(v.rowStarts)) + cap(v.rep) + cap(v.values.data) + offsetBytes*cap(v.values.offsets))
 }
 
-// expandedSize returns the bytes that the rows would occupy if each slot had its own value.
-func (v *Vector) expandedSize() int64 {
+// ExpandedSize returns the bytes that the rows would occupy if each slot had its own value.
+func (v *Vector) ExpandedSize() int64 {
 	return EstimateSize(v.desc, int64(len(v.slots)), int64(v.plainBytes()))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sort"
 	"sync"
 
 	"compactor/internal/parquet/column"
@@ -78,12 +79,12 @@ type Sorter struct {
 }
 
 // NewSorter returns a Sorter for rows with the output schema s. The caller must close it.
-func NewSorter(s *schema.Schema, o Options, sort SortOptions) (*Sorter, error) {
-	buffer, err := newSortBuffer(s.Columns(), sort, &o)
+func NewSorter(s *schema.Schema, o Options, sorting SortOptions) (*Sorter, error) {
+	buffer, err := newSortBuffer(s.Columns(), sorting, &o)
 	if err != nil {
 		return nil, err
 	}
-	return &Sorter{schema: s, opts: o, sort: sort, buffer: buffer}, nil
+	return &Sorter{schema: s, opts: o, sort: sorting, buffer: buffer}, nil
 }
 
 // Rows returns the number of rows added so far.
@@ -263,6 +264,22 @@ func (b *Batch) Retain() (release func()) {
 
 // Rows returns the number of rows.
 func (b *Batch) Rows() int64 { return int64(len(b.InputRows)) }
+
+// Halve divides a batch of at least two rows into two whose values have about the same size.
+func (b *Batch) Halve() (before, after *Batch) {
+	middle := sort.Search(int(b.Rows())-1, func(row int) bool {
+		before, after := b.Split(row)
+		return before.expandedSize() >= after.expandedSize()
+	})
+	return b.Split(max(1, middle))
+}
+
+func (b *Batch) expandedSize() (n int64) {
+	for _, v := range b.Columns {
+		n += v.ExpandedSize()
+	}
+	return n
+}
 
 // Split returns the rows before the given one, and the rest.
 func (b *Batch) Split(row int) (before, after *Batch) {
