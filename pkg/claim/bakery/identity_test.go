@@ -46,3 +46,15 @@ func TestIdentity_OneDatabaseListedTwiceIsNoCopy(t *testing.T) {
 	require.Len(t, diagnoses[1].Findings, 1)
 	require.Equal(t, "other_node", diagnoses[1].Findings[0].Code)
 }
+
+func TestIdentity_UninstallDropsTheLinksOfAnOverwrittenNode(t *testing.T) {
+	m := newMesh(t, 2, 18)
+	first := m.session(t, 0)
+	mustExec(t, first, "UPDATE bakery.self SET node = 2, name = 'n2'")
+	mustExec(t, first, "SELECT pg_create_logical_replication_slot('bakery_sales', 'pgoutput')")
+
+	require.NoError(t, bakery.Uninstall(t.Context(), m.plan.Nodes[0], true))
+	require.Equal(t, []string{"bakery_main_2_from_1"}, queryStrings(t, first, "SELECT subname FROM pg_subscription"), "that of the other node")
+	require.Equal(t, []string{"bakery_sales"}, queryStrings(t, first, "SELECT slot_name FROM pg_replication_slots WHERE database = current_database()"))
+	mustExec(t, first, "SELECT pg_drop_replication_slot('bakery_sales')")
+}

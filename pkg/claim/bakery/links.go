@@ -210,6 +210,9 @@ func quoteLiteral(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
 }
 
+// linkNamePattern matches the results of linkName for any mesh.
+const linkNamePattern = `^bakery_[a-z0-9_]+_[0-9]+_from_[0-9]+$`
+
 // linkName returns the name of node sub's subscription to node pub, which is also the slot's name.
 func linkName(mesh string, sub, pub int) string {
 	return fmt.Sprintf("bakery_%s_%d_from_%d", mesh, sub, pub)

@@ -263,11 +263,8 @@ func Uninstall(ctx context.Context, n Node, force bool) error {
 		return fmt.Errorf("uninstall node %s: %w", n.Name, ErrStillMember)
 	}
 
-	in := &installer{Plan: Plan{Mesh: m.mesh, Timeout: defaultTimeout}}
-	for peer := range m.peers {
-		if err := in.dropLinks(ctx, m, peer); err != nil {
-			return err
-		}
+	if err := m.dropAllLinks(ctx); err != nil {
+		return err
 	}
 	if err := m.exec(ctx, "drop publication", "DROP PUBLICATION IF EXISTS bakery"); err != nil {
 		return err
@@ -279,6 +276,31 @@ func Uninstall(ctx context.Context, n Node, force bool) error {
 COMMENT ON SCHEMA bakery_removed IS 'This database was a bakery node. Drop this schema once no writer uses that mesh.'`
 	}
 	return m.exec(ctx, "drop schema", sql)
+}
+
+// dropAllLinks drops the bakery's subscriptions and slots in m's database. It finds them by the form of their names,
+// because the node's number and its peers may have been overwritten with those of another node.
+func (m *member) dropAllLinks(ctx context.Context) error {
+	var subscriptions, slots []string
+	err := m.queryRow(ctx, "list links", []any{&subscriptions, &slots}, `
+SELECT ARRAY(SELECT subname::text FROM pg_subscription
+              WHERE subname ~ $1 AND subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())),
+       ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE slot_name ~ $1 AND database = current_database())`, linkNamePattern)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range subscriptions {
+		if err := m.dropSubscription(ctx, name); err != nil {
+			return err
+		}
+	}
+	for _, name := range slots {
+		if err := m.dropSlot(ctx, name, defaultTimeout); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // splitLeaving returns the named node, or nil if it is not in the plan, and the remaining nodes.
