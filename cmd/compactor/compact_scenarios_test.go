@@ -114,6 +114,7 @@ func TestCompact_PartitionEvolution(t *testing.T) {
 				tbl = next
 			}
 
+			args := []string{"--verify"}
 			if name == "unpartition" {
 				updateSpec(evolve)
 				fill()
@@ -121,10 +122,11 @@ func TestCompact_PartitionEvolution(t *testing.T) {
 			} else {
 				fill()
 				updateSpec(evolve)
+				args = append(args, "--rewrite-all") // By default, files do not move to a finer spec.
 			}
 			before := tabletest.Rows(t, tbl)
 
-			r := f.compact("--verify")
+			r := f.compact(args...)
 			require.Equal(t, 0, r.code, r.stdout+r.stderr)
 
 			after := f.load()

@@ -58,6 +58,8 @@ type Data struct {
 	LargeFiles int64 `json:"large_files"`
 	// MediumFiles counts the small files that compaction leaves, because merging them would gain too little.
 	MediumFiles int64 `json:"medium_files,omitempty"`
+	// OlderSpecFiles counts the files whose partition spec is not the current one.
+	OlderSpecFiles int64 `json:"older_spec_files,omitempty"`
 }
 
 // SizeBucket is a histogram bucket for file sizes in [From, To). To is 0 in the last, unbounded bucket.

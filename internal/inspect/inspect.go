@@ -29,6 +29,7 @@ import (
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
+	"compactor/internal/textfmt"
 )
 
 // Options configures an inspection. Sizes are in bytes.
@@ -104,9 +105,18 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
-	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote()}
+	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
+}
+
+// specNote describes the data files that have an older partition spec, or returns "".
+func (t *healthCollector) specNote() string {
+	if t.Data.OlderSpecFiles == 0 {
+		return ""
+	}
+	return fmt.Sprintf("an older partition spec applies to %s; compact --rewrite-all moves files to the current spec, "+
+		"which multiplies them if it is finer", textfmt.Count(t.Data.OlderSpecFiles, "data file"))
 }
 
 // positionsNote returns advice on position delete files that slow queries, or "".
@@ -254,6 +264,9 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 	}
 	if sizes.IsMedium(df, t.sorting) {
 		t.Data.MediumFiles++
+	}
+	if spec.ID() != t.meta.DefaultPartitionSpec() {
+		t.Data.OlderSpecFiles++
 	}
 	if size > t.opts.MaxFileSize {
 		t.Data.LargeFiles++

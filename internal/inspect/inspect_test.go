@@ -61,3 +61,23 @@ func TestTable_CountsPositionDeleteFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestTable_CountsFilesOfOlderSpecs(t *testing.T) {
+	e := localtable.New(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	inspect := func(tbl *table.Table) Health {
+		h, err := Table(t.Context(), tbl, Options{TargetFileSize: 512 << 20, ManifestSize: 8 << 20})
+		require.NoError(t, err)
+		return h
+	}
+
+	e.AppendSeries(0, 1)
+	require.Empty(t, inspect(e.AppendSeries(1, 1)).Notes)
+
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(t, tx.UpdateSpec(true).AddField("id", iceberg.BucketTransform{NumBuckets: 2}, "bucket").Commit())
+	})
+	h := inspect(e.AppendSeries(2, 1))
+	require.EqualValues(t, 2, h.Data.OlderSpecFiles)
+	require.Len(t, h.Notes, 1)
+	require.Contains(t, h.Notes[0], "2 data files; compact --rewrite-all")
+}

@@ -21,8 +21,8 @@ import (
 type Group struct {
 	// ID is unique in its plan and kept by Refresh.
 	ID string
-	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless
-	// [snapshot.Snapshot.UpsertsUse] applies to this spec.
+	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless that would divide
+	// their partitions (see Options.DividePartitions) or [snapshot.Snapshot.UpsertsUse] applies to this spec.
 	SpecID int
 	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec,
 	// and for a group that leaves a previous spec, which spans partitions.
@@ -30,7 +30,7 @@ type Group struct {
 	Files     []snapshot.File
 	// Bytes and Rows are the input totals, including deleted rows.
 	Bytes, Rows int64
-	// Outputs is the expected number of output files.
+	// Outputs is the expected number of output files. If NeedsFanout is true, it is only a lower bound.
 	Outputs int
 	// OutputBytes estimates their total size as that of the input rows that are not deleted by position.
 	OutputBytes int64

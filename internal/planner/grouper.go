@@ -22,11 +22,22 @@ type grouper struct {
 	plan     *Plan
 	options  Options
 	overlaps overlapSelector
+	// coarseSpecs has the IDs of the previous specs whose files stay, because the current spec would divide them.
+	coarseSpecs map[int]bool
 }
 
 func newGrouper(tbl *table.Table, p *Plan) *grouper {
 	r := p.Request
-	return &grouper{tbl: tbl, plan: p, options: r.Options, overlaps: overlapSelector{options: r.Options, sorting: r.Sorting}}
+	out := &grouper{tbl: tbl, plan: p, options: r.Options, overlaps: overlapSelector{options: r.Options, sorting: r.Sorting}}
+
+	// In Iceberg, a new spec applies only to new writes. Dividing the history must be asked for.
+	if !r.Options.RewriteAll && !r.Options.DividePartitions {
+		out.coarseSpecs = make(map[int]bool)
+		for _, spec := range tbl.Metadata().PartitionSpecs() {
+			out.coarseSpecs[spec.ID()] = spec.ID() != p.specID && partition.Divides(spec, tbl.Spec(), tbl.Schema())
+		}
+	}
+	return out
 }
 
 // run sets Groups, Skipped and Reason from the loaded snapshot.
@@ -39,7 +50,7 @@ func (r *grouper) run() error {
 	}
 
 	for _, g := range partitions {
-		if g.keepsSpec {
+		if p.Snapshot.UpsertsUse(g.SpecID) {
 			r.noteUpsertSpec(g.SpecID)
 		}
 	}
@@ -61,7 +72,7 @@ func (r *grouper) run() error {
 			if !worthwhile {
 				continue
 			}
-			if reason := r.options.memorySkipReason(g); reason != "" {
+			if reason := cmp.Or(r.droppedColumnReason(g), r.options.memorySkipReason(g)); reason != "" {
 				skipped.addGroup(g, reason)
 				continue
 			}
@@ -108,7 +119,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			return nil, err
 		}
 		selected := p.files.isCandidate(e, m)
-		keepsSpec := p.Snapshot.UpsertsUse(e.Spec())
+		keepsSpec := p.Snapshot.UpsertsUse(e.Spec()) || r.coarseSpecs[e.Spec()]
 		oldSpec := e.Spec() != p.specID && !keepsSpec
 		hasOrder := len(p.Request.Sorting.Keys) > 0 || isOutput(e) && p.Request.Observed[e.Scope()] != 0
 		overlaps := !selected && r.options.MaxOverlap > 0 && hasOrder && !oldSpec
@@ -116,9 +127,6 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			continue
 		}
 		limitation, reason := p.files.skipReason(f)
-		if reason == "" && keepsSpec && lacksSourceColumn(specs[e.Spec()].PartitionSpec, schema) {
-			reason = fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", e.Spec())
-		}
 		if reason == "" && selected {
 			reason = r.options.fileMemorySkipReason(f)
 		}
@@ -246,6 +254,19 @@ func (r *grouper) noteUpsertSpec(specID int) {
 		specID, p.specID, last.Add(r.options.StreamMaxAge).Format(time.RFC3339))
 	if !slices.Contains(p.Notes, note) {
 		p.Notes = append(p.Notes, note)
+	}
+}
+
+// droppedColumnReason returns why g can be rewritten neither within its previous spec nor into the current one, or "".
+func (r *grouper) droppedColumnReason(g Group) string {
+	switch {
+	case !g.keepsSpec || !lacksSourceColumn(r.plan.files.specs[g.SpecID].PartitionSpec, r.tbl.Schema()):
+		return ""
+	case r.plan.Snapshot.UpsertsUse(g.SpecID):
+		return fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", g.SpecID)
+	default:
+		return fmt.Sprintf("a source column of partition spec %d was dropped, and the current spec would divide its partitions; "+
+			"to move the files anyway, run compact with --rewrite-all", g.SpecID)
 	}
 }
 

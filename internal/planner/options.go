@@ -98,6 +98,9 @@ type Options struct {
 	MaxSortBytes int64
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op.
 	RewriteAll bool
+	// DividePartitions moves candidates into the current partition spec even if that divides their partitions, which
+	// multiplies the files. By default they stay in their spec. RewriteAll implies it.
+	DividePartitions bool `json:",omitempty"`
 	// Where restricts the plan to files that may match a condition; see [filter.Parse] for the syntax.
 	Where string
 	// Now is the reference time for Where and MinPartitionIdle. The default is the current time.
@@ -108,7 +111,7 @@ type Options struct {
 	MinPartitionIdle         time.Duration
 	ActivePartitionThreshold int
 	// StreamMaxAge is how long after an upsert with a previous partition spec the files of that spec stay
-	// in it. The default is DefaultStreamMaxAge. A negative value always rewrites into the current spec.
+	// in it. The default is DefaultStreamMaxAge. A negative value ignores upserts.
 	StreamMaxAge time.Duration `json:",omitempty"`
 	// MaxFiles bounds the data files that are read, over all groups. 0 sets no limit.
 	MaxFiles int

@@ -56,7 +56,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	default:
 		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
-	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+	return reason + r.explainDeletes() + r.explainSpecs() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
 }
 
 // hasTwoSmallFiles reports whether any partition has at least two small files.
@@ -83,6 +83,18 @@ func (r *grouper) explainDeletes() string {
 		limit = fmt.Sprintf("about %.0f%% in a quiet partition", 100*threshold)
 	}
 	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
+}
+
+func (r *grouper) explainSpecs() string {
+	staying := 0
+	for _, e := range r.plan.Snapshot.Data {
+		staying += boolToInt(r.coarseSpecs[e.Spec()])
+	}
+	if staying == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; the current partition spec would divide %s of an older one, which compact does only with --rewrite-all, "+
+		"--min-input-files, a size or an order", textfmt.Count(staying, "data file"))
 }
 
 func (r *grouper) explainPartitions() string {

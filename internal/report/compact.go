@@ -26,7 +26,7 @@ func compactReason(s result.Step, err error) string {
 	case result.AllFilesSkipped:
 		return s.Skipped[0].String()
 	case result.CompactionPlanned:
-		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") + sizeClause(s.Plan.Total.Bytes) + countClause(" into %s", s.Plan.Total.Outputs, "file") +
+		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") + sizeClause(s.Plan.Total.Bytes) + outputsClause(s.Plan.Total) +
 			countClause(" and convert %s"+vectorsClause(s), s.Plan.EqualityFiles, "equality delete file") +
 			countClause(" and merge or remove %s", s.Plan.DeleteFiles, "delete file") +
 			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)
@@ -71,6 +71,14 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason += ": " + err.Error()
 	}
 	return reason
+}
+
+// outputsClause describes the planned outputs. Only the rows show how many partitions of a new spec they belong to.
+func outputsClause(t result.GroupTotals) string {
+	if t.Repartitions {
+		return " into the current partition spec, with at least one file for each of their partitions"
+	}
+	return countClause(" into %s", t.Outputs, "file")
 }
 
 // vectorsClause names deletion vectors as the result of a conversion, because some readers do not support them.
@@ -144,8 +152,12 @@ func writeCompact(line lineFunc, s result.Step) {
 	}
 	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "commit"))
 	for i, g := range p.Groups {
-		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", cmp.Or(g.Partition, "unpartitioned"),
-			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), textfmt.Count(g.Outputs, "file"))
+		source, outputs := cmp.Or(g.Partition, "unpartitioned"), textfmt.Count(g.Outputs, "file")
+		if g.Repartitions {
+			source, outputs = fmt.Sprintf("spec %d", g.SpecID), "the partitions of the current spec"
+		}
+		line(fmt.Sprintf("group %d", i+1), "%s: %s, %s, %s -> %s", source,
+			textfmt.Count(len(g.Files), "file"), textfmt.Bytes(g.Bytes), textfmt.Count(g.Rows, "row"), outputs)
 	}
 	if omitted := p.Total.Groups - len(p.Groups); omitted > 0 {
 		line("not listed", "%s", textfmt.Count(omitted, "group"))

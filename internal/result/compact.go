@@ -91,6 +91,8 @@ type GroupTotals struct {
 	Files   int   `json:"files"`
 	Bytes   int64 `json:"bytes"`
 	Outputs int   `json:"expected_outputs"`
+	// Repartitions is true if any group does. Outputs is then only a lower bound.
+	Repartitions bool `json:"repartitions,omitempty"`
 
 	OutputBytes int64 `json:"expected_output_bytes"` // assumes that the outputs compress like the inputs
 }
@@ -104,6 +106,9 @@ type GroupPlan struct {
 	Bytes     int64    `json:"bytes"`
 	Rows      int64    `json:"rows"`
 	Outputs   int      `json:"expected_outputs"`
+	// Repartitions is true if the rows move to the current partition spec. Each partition that they belong to then gets
+	// its own files, so Outputs is only a lower bound.
+	Repartitions bool `json:"repartitions,omitempty"`
 }
 
 // Distribution describes the tasks of a distributed compaction.

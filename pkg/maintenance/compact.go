@@ -43,7 +43,8 @@ type CompactOptions struct {
 	MaxFiles int `key:"defaults.compact.max_files_to_rewrite"`
 	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB.
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
-	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op.
+	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op. It also moves files into
+	// a finer partition spec, as do the fields for file sizes, MinInputFiles, SortBy and ClusterBy.
 	RewriteAll bool
 	// RewriteDeletes converts equality deletes to position deletes, or to deletion vectors in format v3. By default, a
 	// large table waits for enough of them. True converts them at once, and false never does.
@@ -161,9 +162,11 @@ func planOptions(t runner.Target) planner.Options {
 
 	// A policy that raises min_input_files asks for fewer rewrites, not for those without a gain.
 	mergesSooner := p.MinInputFiles < planner.DefaultMinInputFiles
-	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || mergesSooner || hasFlag(t, "target_file_size", "min_input_files", "sort_order", "cluster_by")
+	hasLayoutFlag := hasFlag(t, "target_file_size", "min_file_size", "max_file_size", "min_input_files", "sort_order", "cluster_by")
+	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || mergesSooner || hasLayoutFlag
 	return planner.Options{
 		RequireGain:              !requestsLayout,
+		DividePartitions:         hasLayoutFlag,
 		TargetFileSize:           int64(p.TargetFileSize),
 		MinFileSize:              int64(p.MinFileSize),
 		MaxFileSize:              int64(p.MaxFileSize),

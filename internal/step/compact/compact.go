@@ -174,7 +174,7 @@ func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	err := c.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
 		rep.DeleteFiles += planner.NewMerges(tbl, plan, plan.Groups).Files() + len(plan.Unused)
 		rep.EstimatedRounds += estimateRounds(plan.Groups, c.rewrites.pacer)
-		addGroups(rep, plan)
+		addGroups(rep, tbl, plan)
 		return c.conversions.preview(ctx, tbl, rep)
 	})
 	if err != nil {

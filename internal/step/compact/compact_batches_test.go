@@ -341,7 +341,7 @@ func TestBatches_DryRunCountsGroupsThatItDoesNotList(t *testing.T) {
 	for batches.More() {
 		p, err := batches.Next(t.Context(), tbl)
 		require.NoError(t, err)
-		compact.AddGroups(&rep, p)
+		compact.AddGroups(&rep, tbl, p)
 	}
 	require.Len(t, rep.Groups, 1)
 	require.Equal(t, 2, rep.Total.Groups)

@@ -291,7 +291,7 @@ func changeOf(results []engine.Result) result.Change {
 // maxListedFiles is the number of files after which a report stops listing the groups of batches.
 const maxListedFiles = 10_000
 
-func addGroups(r *result.Plan, p *planner.Plan) {
+func addGroups(r *result.Plan, tbl *table.Table, p *planner.Plan) {
 	for _, g := range p.Groups {
 		full := p.IsBatch() && r.Total.Files >= maxListedFiles
 		r.Total.Groups++
@@ -299,11 +299,13 @@ func addGroups(r *result.Plan, p *planner.Plan) {
 		r.Total.Bytes += g.Bytes
 		r.Total.Outputs += g.Outputs
 		r.Total.OutputBytes += g.OutputBytes
+		repartitions := planner.NeedsFanout(tbl, g)
+		r.Total.Repartitions = r.Total.Repartitions || repartitions
 		if full {
 			continue
 		}
 
-		gp := result.GroupPlan{ID: g.ID, SpecID: g.SpecID, Partition: g.Partition, Bytes: g.Bytes, Rows: g.Rows, Outputs: g.Outputs}
+		gp := result.GroupPlan{ID: g.ID, SpecID: g.SpecID, Partition: g.Partition, Bytes: g.Bytes, Rows: g.Rows, Outputs: g.Outputs, Repartitions: repartitions}
 		for _, f := range g.Files {
 			gp.Files = append(gp.Files, f.Data.FilePath())
 		}
