@@ -10,7 +10,7 @@ usage() {
 Usage: make bench NAME=...
 
   tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
-  cores        The cores that one file group of 500 MB keeps busy, against release 0.3.0
+  cores        The cores that one file group of 500 MB keeps busy, against release 0.4.0
   backlog      Eight partitions on a store with slow connections, with and without a claim
   steady       The cost of scheduled runs on a growing table, against Spark
   fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
@@ -57,9 +57,9 @@ use_spark() {
 	export BENCH_SPARK_JARS="$cache/iceberg-spark-$spark_scala-$iceberg_version/*:${sqlite[0]}"
 }
 
-# build_baseline builds release 0.3.0 from the Git history, once, and exports its path.
+# build_baseline builds release 0.4.0 from the Git history, once, and exports its path.
 build_baseline() {
-	local commit=9d5dbb52
+	local commit=e8edac6e
 	local source=$cache/baseline-$commit
 	export TPCH_BASELINE=$source/bin/compactor
 	[ ! -x "$TPCH_BASELINE" ] || return 0
@@ -123,7 +123,10 @@ queries | upserts)
 	export SPARK_SUBMIT_OPTS='-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=256m -XX:+UseSerialGC'
 	BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python scale "$1"
 	;;
-tpch) tpch tpch ;;
+tpch)
+	[[ ${TPCH_TOOLS:-} != *baseline* || -n ${TPCH_BASELINE:-} ]] || build_baseline
+	tpch tpch
+	;;
 cores)
 	[ -n "${TPCH_BASELINE:-}" ] || build_baseline
 	TPCH_SCALE=${TPCH_SCALE:-3} TPCH_TOOLS=compactor tpch cores

@@ -6,7 +6,7 @@ import tools
 import tpch
 from console import print_header, print_row, select
 
-DEFAULT_JOBS = "pyiceberg,sort,logs,logs-sort,narrow,narrow-sort"
+DEFAULT_JOBS = "pyiceberg,sort,logs,logs-sort,narrow,narrow-sort,text,duckdb,duckdb-text"
 SIMULATED_CORES = 16
 
 

@@ -22,6 +22,7 @@ from pyiceberg.transforms import YearTransform
 
 import logs
 import spark
+import text
 
 SCALE = float(os.environ.get("TPCH_SCALE", 1))
 ROOT = Path(os.environ["TPCH_DIR"]).resolve() / f"sf{SCALE:g}"
@@ -48,6 +49,10 @@ LOG_FILES, LOG_ROWS_PER_FILE = round(200 * SCALE), 7_000
 NARROW = f"""
     SELECT 1767225600000000 + 1000 * n + (hash(n) % 997)::BIGINT AS micros, (hash(n) % 99991)::INT AS sensor, hash(-n) / 1e17 AS reading
     FROM range({round(10_000_000 * SCALE)}) t(n)"""
+TEXT_ROWS = round(1_500_000 * SCALE)
+
+# DuckDB ends a row group after this many rows, and writes each of its column chunks as one page.
+DUCKDB_ROW_GROUP_ROWS = 122_880
 
 
 def connect():
@@ -113,6 +118,14 @@ def generate(name):
                 write_with_pyiceberg(db, name, "FROM logs", LOG_ROWS_PER_FILE)
             case "narrow":
                 write_with_pyiceberg(db, name, NARROW, 50_000)
+            case "text":
+                db.register("passages", text.rows(TEXT_ROWS))
+                write_with_pyiceberg(db, name, "FROM passages", 7_500)
+            case "duckdb":
+                write_with_duckdb(db, name, "FROM lineitem", DUCKDB_ROW_GROUP_ROWS)
+            case "duckdb-text":
+                db.register("passages", text.rows(TEXT_ROWS))
+                write_with_duckdb(db, name, "FROM passages", DUCKDB_ROW_GROUP_ROWS)
             case "spark" | "spark-deletes":
                 write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), "l_partkey % 50 = 0")
             case "nested" | "nested-deletes":
@@ -163,10 +176,15 @@ def publish(name, metadata, expected):
     (ROOT / f"{name}.json").write_text(json.dumps(expected))
 
 
-def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None):
+def create_empty(db, name, query):
+    """Returns a PyIceberg table with the columns of the query, and default properties."""
     catalog = open_catalog(":memory:")
     catalog.create_namespace("db")
-    table = catalog.create_table("db.t", db.sql(query).limit(0).to_arrow_table().schema, location=f"file://{ROOT / name}")
+    return catalog.create_table("db.t", db.sql(query).limit(0).to_arrow_table().schema, location=f"file://{ROOT / name}")
+
+
+def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None):
+    table = create_empty(db, name, query)
 
     # This is the writer behind Table.append, without the cost of thousands of commits.
     with table.transaction() as transaction, transaction.update_snapshot().fast_append() as append:
@@ -175,6 +193,20 @@ def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None)
                 append.append_data_file(file)
     if partition_by_year:
         table.update_spec().add_field(partition_by_year, YearTransform()).commit()
+    publish(name, table.metadata_location, fingerprint(db, query))
+
+
+def write_with_duckdb(db, name, query, rows_per_file):
+    """Writes the files with DuckDB's defaults, which include snappy, and adds them to a table whose codec is zstd."""
+    table, writer, paths = create_empty(db, name, query), connect(), []
+    field_ids = {field.name: field.field_id for field in table.schema().fields}
+    (ROOT / name / "data").mkdir()
+    for i, part in enumerate(split(db, query, rows_per_file)):
+        paths.append(f"{ROOT / name}/data/{i:05}.parquet")
+        writer.register("part", part)
+        writer.execute(f"COPY part TO '{paths[-1]}' (FORMAT parquet, FIELD_IDS {field_ids})")
+
+    table.add_files([f"file://{path}" for path in paths])
     publish(name, table.metadata_location, fingerprint(db, query))
 
 

@@ -29,7 +29,7 @@ JOBS = {
     "deletes": Job("Spark's files, 2% deleted", "spark-deletes"),
     "sort": Job("PyIceberg's files, sorted", "pyiceberg", ("l_shipdate",)),
     "cluster": Job("PyIceberg's files, clustered", "pyiceberg", ("l_shipdate", "l_partkey")),
-    "evolve": Job("PyIceberg's files, partitioned", "evolved"),
+    "evolve": Job("PyIceberg's files, partitioned", "evolved", flags=("--rewrite-all",)),
     "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", flags=("--verify",)),
     "upserts": Job("Flink-style upserts", "upserts"),
     "nested": Job("Nested", "nested"),
@@ -39,10 +39,16 @@ JOBS = {
     "logs-sort": Job("JSON logs, sorted", "logs", ("service",)),
     "narrow": Job("Three numbers", "narrow"),
     "narrow-sort": Job("Three numbers, sorted", "narrow", ("sensor",)),
+    "text": Job("Text", "text"),
+    "duckdb": Job("DuckDB's files", "duckdb"),
+    "duckdb-text": Job("DuckDB's files of text", "duckdb-text"),
 }
 SLOW_TOOLS = ("Spark", "iceberg-go", "Zamboni")
 TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
 RUNS = int(os.environ.get("TPCH_RUNS", 3))
+
+# The price of storage and of a core, in dollars. Scheduled runs rewrite each row this many times.
+GB_MONTH_PRICE, CPU_HOUR_PRICE, REWRITES_PER_ROW = 0.023, 0.04, 2.5
 
 
 def run_once(tool, table, order, flags):
@@ -79,7 +85,7 @@ def measure(job, table, selected):
         for tool in selected:
             run = run_cached if tool in SLOW_TOOLS else run_once
             order = job.order[:1] if tool in tools.MERGERS else job.order
-            runs[tool].append(run(tool, table, order, job.flags if tool == "compactor" else ()))
+            runs[tool].append(run(tool, table, order, job.flags if tool in tools.BINARIES else ()))
     return {tool: median(results) for tool, results in runs.items()}
 
 
@@ -93,7 +99,7 @@ def print_details(tool, result):
 
 def print_summary(job, results):
     times = [r if isinstance(r, str) else f"{r.cpu:.1f} / {r.wall:.1f}" for r in results.values()]
-    peers = {tool: r for tool, r in results.items() if isinstance(r, tools.Result)}
+    peers = {tool: r for tool, r in results.items() if isinstance(r, tools.Result) and tool != "baseline"}
     ours = peers.pop("compactor", None)
     if not ours or not peers:
         print_row(job.title, *times, "", "", "")
@@ -105,8 +111,24 @@ def print_summary(job, results):
     print_row(job.title, *times, f"{cpu:.2f}x", f"{wall:.2f}x", f"{growth:+.1%}")
 
 
+def yearly_cost(result, reference):
+    """Returns the dollars for rewriting and storing as many rows as take one TB in the reference."""
+    scale = 1e12 / reference.size
+    return scale * (result.size / 1e9 * GB_MONTH_PRICE * 12 + REWRITES_PER_ROW * result.cpu / 3600 * CPU_HOUR_PRICE)
+
+
+def print_outputs(finished, selected):
+    """Prints the size of each tool's output relative to Spark's, and its cost for a year."""
+    print_header("Input and job", *selected)
+    for job, results in finished:
+        reference = results["Spark"]
+        if isinstance(reference, tools.Result):
+            print_row(job.title, *(r if isinstance(r, str) else f"{r.size / reference.size:.3f} / {yearly_cost(r, reference):.1f}" for r in results.values()))
+
+
 def main():
-    jobs, selected = [JOBS[name] for name in select("TPCH_JOBS", JOBS)], select("TPCH_TOOLS", TOOLS)
+    jobs = [JOBS[name] for name in select("TPCH_JOBS", JOBS)]
+    selected = select("TPCH_TOOLS", (*TOOLS, "baseline"), ",".join(TOOLS))
     inputs = {job.table: tables.Input(job.table) for job in jobs}
     if RUNS == 0:
         return
@@ -125,6 +147,8 @@ def main():
     print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Output size")
     for job, results in finished:
         print_summary(job, results)
+    if "Spark" in selected:
+        print_outputs(finished, selected)
 
     if any(isinstance(results.get("compactor"), str) for _, results in finished):
         sys.exit("compactor did not complete every job")
