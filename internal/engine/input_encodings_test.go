@@ -23,7 +23,7 @@ import (
 )
 
 // specialPages returns the kinds of pages in the files that some readers reject: the names of encodings other than
-// PLAIN and dictionaries, and "nested v2". It reads the page headers with arrow-go.
+// PLAIN and dictionaries, with the prefix "nested" in lists, and "nested v2". It reads the page headers with arrow-go.
 func specialPages(t *testing.T, files []iceberg.DataFile) (kinds []string) {
 	t.Helper()
 	for _, df := range files {
@@ -31,14 +31,18 @@ func specialPages(t *testing.T, files []iceberg.DataFile) (kinds []string) {
 		require.NoError(t, err)
 		for group := range reader.NumRowGroups() {
 			for column := range reader.RowGroup(group).NumColumns() {
+				prefix := ""
+				if reader.MetaData().Schema.Column(column).MaxRepetitionLevel() > 0 {
+					prefix = "nested "
+				}
 				pages, err := reader.RowGroup(group).GetColumnPageReader(column)
 				require.NoError(t, err)
 				for pages.Next() {
 					if name := pages.Page().Encoding().String(); name != "PLAIN" && !strings.HasSuffix(name, "DICTIONARY") {
-						kinds = append(kinds, name)
+						kinds = append(kinds, prefix+name)
 					}
-					if _, isV2 := pages.Page().(*file.DataPageV2); isV2 && reader.MetaData().Schema.Column(column).MaxRepetitionLevel() > 0 {
-						kinds = append(kinds, "nested v2")
+					if _, isV2 := pages.Page().(*file.DataPageV2); isV2 && prefix != "" {
+						kinds = append(kinds, prefix+"v2")
 					}
 				}
 				require.NoError(t, pages.Err())

@@ -8,12 +8,14 @@ import (
 // Encodings holds column.SpecialEncodings by the name of the output column. It has no empty sets.
 type Encodings map[string]parquet.EncodingSet
 
-// Encodings returns the special encodings that occur in each column of the file.
+// Encodings returns the special encodings that occur in each top-level primitive column of the file. It leaves out
+// nested columns, where the inputs do not show that a reader supports an encoding. For example, Polars reads deltas
+// in a required field of a struct only if all pages or none have nulls.
 func (f *File) Encodings() Encodings {
 	found := Encodings{}
 	for _, rg := range f.RowGroups() {
 		for i, c := range f.Schema.Columns() {
-			if m := rg.storedChunk(i); m != nil && column.SpecialEncodings(m) != 0 {
+			if m := rg.storedChunk(i); m != nil && len(c.Path) == 1 && column.SpecialEncodings(m) != 0 {
 				found[c.Name()] |= column.SpecialEncodings(m)
 			}
 		}
