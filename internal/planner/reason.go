@@ -93,8 +93,8 @@ func (r *grouper) explainSpecs() string {
 	if staying == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; the current partition spec would divide %s of an older one, which compact does only with --rewrite-all, "+
-		"--min-input-files, a size or an order", textfmt.Count(staying, "data file"))
+	return fmt.Sprintf("; the current partition spec would divide %s of an older one, which compact --rewrite-all moves",
+		textfmt.Count(staying, "data file"))
 }
 
 func (r *grouper) explainPartitions() string {
