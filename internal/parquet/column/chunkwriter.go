@@ -117,17 +117,16 @@ func (w *chunkWriter) moveBody(p *parquet.Page, h *parquet.PageHeader) (body []b
 // compress returns the levels followed by plain in the output's codec, and sets the sizes and the
 // checksum in h. The result has no spare capacity, because it is held until the chunk is written.
 func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (body []byte, err error) {
+	if h.DataV2 != nil {
+		h.DataV2.IsCompressed = nil
+	}
+
 	body = w.scratch.compressed[:0]
 	body = append(body, levels...)
 	if h.DataV2 != nil && len(plain) == 0 { // Some codecs cannot decompress empty input.
 		h.DataV2.IsCompressed = new(false)
-	} else {
-		if h.DataV2 != nil {
-			h.DataV2.IsCompressed = nil
-		}
-		if body, err = w.levels.of(h).compress(body, plain, w.opts); err != nil {
-			return nil, err
-		}
+	} else if body, err = w.levels.of(h).compress(body, plain, w.opts); err != nil {
+		return nil, err
 	}
 	w.scratch.compressed = body
 
