@@ -150,6 +150,11 @@ func planMoves(inputs []Input, o Options) movePlan {
 
 // suitsOutput reports whether a page of the source has the form that the output's pages must have.
 func (s *Source) suitsOutput(p *parquet.Page, o Options) bool {
+	// DuckDB packs deltas in miniblocks of 256 values, and arrow-rs fails to skip rows in such a page. The output's
+	// page index makes DataFusion skip rows, even if it read every row of the input.
+	if p.Encoding() == parquet.DeltaBinaryPacked {
+		return false
+	}
 	return s.Chunk.Codec == o.Codec && o.allowsPage(s.desc, p.Header.Type, p.Encoding())
 }
 

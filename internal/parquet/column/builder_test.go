@@ -43,6 +43,27 @@ func TestBuild_MovesOnlyGoodPages(t *testing.T) {
 	}
 }
 
+func TestBuild_EncodesDeltaPagesAgain(t *testing.T) {
+	for encoding, wantMoved := range map[parquet.Encoding]int64{parquet.DeltaBinaryPacked: 0, parquet.ByteStreamSplit: 2} {
+		desc, o := optional(parquet.Int64), testOptions()
+		o.Codec, o.PageRows, o.DictionaryBytes = parquet.Uncompressed, 1000, 0
+		o.SharedEncodings = parquet.SetOf(encoding)
+		v := longs(1000, func(i int) int { return i * i })
+		v.encoding = encoding
+		in := encodeInput(t, v, o)
+
+		out, err := Build(desc, []Input{in, in}, &Hints{}, o)
+		require.NoError(t, err)
+
+		assert.Equal(t, wantMoved, out.Counts.Moved, encoding)
+		result := asInput(t, desc, out, o)
+		for _, page := range result.Source.Chunk.Pages {
+			assert.Equal(t, encoding, page.Encoding())
+		}
+		assert.Equal(t, slices.Repeat(entriesOf(v), 2), entriesOf(decodeInput(t, desc, result, o)))
+	}
+}
+
 // BenchmarkBuild measures encoding a column while dropping every tenth row.
 func BenchmarkBuild(b *testing.B) {
 	const rows = 100_000
