@@ -105,7 +105,8 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
-	notes := []string{planner.OverPartitioning(h.Partitions.Count, h.Data.Bytes, o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
+	partitioning := planner.Partitioning{Partitions: h.Partitions.Count, Files: h.Data.Files, Bytes: h.Data.Bytes, OlderSpecFiles: h.Data.OlderSpecFiles}
+	notes := []string{partitioning.Advice(o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
 }
@@ -116,7 +117,7 @@ func (t *healthCollector) specNote() string {
 		return ""
 	}
 	return fmt.Sprintf("an older partition spec applies to %s; compact --rewrite-all moves files to the current spec, "+
-		"which multiplies them if it is finer", textfmt.Count(t.Data.OlderSpecFiles, "data file"))
+		"which multiplies them if it has more partitions", textfmt.Count(t.Data.OlderSpecFiles, "data file"))
 }
 
 // positionsNote returns advice on position delete files that slow queries, or "".

@@ -13,14 +13,21 @@ const (
 	tinyPartitionsIn = 64 // partitions per file of the target size
 )
 
-// OverPartitioning describes a table whose partitions are too small for compaction to help, or returns "".
-// bytes is the size of its data files, and target is the target file size.
-func OverPartitioning(partitions int, bytes, target int64) string {
-	if partitions < manyPartitions || bytes/int64(partitions) >= target/tinyPartitionsIn {
+// Partitioning describes how a table's data files are partitioned.
+type Partitioning struct {
+	Partitions     int
+	Files, Bytes   int64
+	OlderSpecFiles int64 // that stay in another spec than the current one
+}
+
+// Advice describes partitions that are too small for compaction to help, given the target file size, or returns "".
+func (p Partitioning) Advice(target int64) string {
+	hasChangedSpec := 2*p.OlderSpecFiles > p.Files // Another change would not affect those files either.
+	if hasChangedSpec || p.Partitions < manyPartitions || p.Bytes/int64(p.Partitions) >= target/tinyPartitionsIn {
 		return ""
 	}
 	return fmt.Sprintf("%s hold only %s each on average, and files cannot be merged across partitions: consider a coarser partition spec",
-		textfmt.Count(partitions, "partition"), textfmt.Bytes(bytes/int64(partitions)))
+		textfmt.Count(p.Partitions, "partition"), textfmt.Bytes(p.Bytes/int64(p.Partitions)))
 }
 
 // emptyReason explains why there are no groups, and names the nearest thresholds with their flags.
@@ -56,7 +63,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	default:
 		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
-	return reason + r.explainDeletes() + r.explainSpecs() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
 }
 
 // hasTwoSmallFiles reports whether any partition has at least two small files.
@@ -85,21 +92,20 @@ func (r *grouper) explainDeletes() string {
 	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
 }
 
-func (r *grouper) explainSpecs() string {
-	staying := 0
+func (r *grouper) explainPartitions() (clauses string) {
+	p := Partitioning{Partitions: len(r.plan.Snapshot.ByPartition()), Files: int64(len(r.plan.Snapshot.Data)), Bytes: r.plan.Live.Bytes}
 	for _, e := range r.plan.Snapshot.Data {
-		staying += boolToInt(r.coarseSpecs[e.Spec()])
+		if r.coarseSpecs[e.Spec()] {
+			p.OlderSpecFiles++
+		}
 	}
-	if staying == 0 {
-		return ""
-	}
-	return fmt.Sprintf("; the current partition spec would divide %s of an older one, which compact --rewrite-all moves",
-		textfmt.Count(staying, "data file"))
-}
 
-func (r *grouper) explainPartitions() string {
-	if advice := OverPartitioning(len(r.plan.Snapshot.ByPartition()), r.plan.Live.Bytes, r.options.TargetFileSize); advice != "" {
-		return "; " + advice
+	if p.OlderSpecFiles > 0 {
+		clauses = fmt.Sprintf("; the current partition spec would divide %s of an older one, and compact moves files to it with --rewrite-all, "+
+			"--min-input-files or a size, which multiplies them if that spec has more partitions", textfmt.Count(p.OlderSpecFiles, "data file"))
 	}
-	return ""
+	if advice := p.Advice(r.options.TargetFileSize); advice != "" {
+		clauses += "; " + advice
+	}
+	return clauses
 }

@@ -40,3 +40,11 @@ func TestPlan_ReasonPointsOutTinyPartitions(t *testing.T) {
 		}
 	}
 }
+
+func TestPartitioning_AdvisesOnlyOnTheCurrentSpec(t *testing.T) {
+	p := Partitioning{Partitions: 64, Files: 64, Bytes: 64 << 10, OlderSpecFiles: 10}
+	assert.Contains(t, p.Advice(512<<20), "consider a coarser partition spec")
+
+	p.OlderSpecFiles = 60
+	assert.Empty(t, p.Advice(512<<20))
+}
