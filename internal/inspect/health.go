@@ -174,6 +174,8 @@ type CompactionEstimate struct {
 	RequestsBefore int64 `json:"requests_per_scan_before"`
 	RequestsAfter  int64 `json:"requests_per_scan_after"`
 	Bytes          int64 `json:"bytes_to_rewrite"`
+	// Repartitions is true if files move to the current partition spec. FilesAfter is then only a lower bound.
+	Repartitions bool `json:"repartitions,omitempty"`
 	// Benefit is the number of files saved per MiB rewritten, including a fixed cost. It is 0 unless compaction is due.
 	Benefit float64 `json:"benefit"`
 }

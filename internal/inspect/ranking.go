@@ -74,7 +74,7 @@ func rankingColumns(tables []Health) []column {
 	out := []column{
 		{alignLeft: true, flexible: true, cells: cellsOf("TABLE", tables, func(h Health) string { return tablename.Escape(h.Title()) })},
 		number("FILES", 2, humanize.Comma, func(h Health) int64 { return h.Data.Files }),
-		number("AFTER", 6, humanize.Comma, func(h Health) int64 { return h.Compaction.FilesAfter }),
+		{dropOrder: 6, cells: cellsOf("AFTER", tables, func(h Health) string { return h.Compaction.After() })},
 		number("LIVE", 5, textfmt.Bytes, func(h Health) int64 { return h.Storage.Live }),
 		number("RETAINED", 4, textfmt.Bytes, func(h Health) int64 { return h.Storage.Retained }),
 		number("RECLAIMABLE", 3, textfmt.Bytes, func(h Health) int64 { return h.Storage.Reclaimable }),

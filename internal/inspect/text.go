@@ -59,7 +59,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 		p.addLine("scan cost", "about %.1f times that of a freshly written table", h.ScanCost)
 	}
 	c := h.Compaction
-	p.addLine("if compacted", "files: %s -> ~%s; %s rewritten", humanize.Comma(c.FilesBefore), humanize.Comma(c.FilesAfter), textfmt.Bytes(c.Bytes))
+	p.addLine("if compacted", "files: %s -> ~%s; %s rewritten", humanize.Comma(c.FilesBefore), c.After(), textfmt.Bytes(c.Bytes))
 	if h.Orphans != nil {
 		p.addLine("orphan files", "%s", h.Orphans.describe())
 	}
@@ -72,6 +72,14 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	}
 	p.addLine("integrity", "not checked; use compactor check")
 	return p.write(w, h.Title())
+}
+
+// After formats FilesAfter. A plus sign marks a lower bound.
+func (c CompactionEstimate) After() string {
+	if c.Repartitions {
+		return humanize.Comma(c.FilesAfter) + "+"
+	}
+	return humanize.Comma(c.FilesAfter)
 }
 
 func (h Health) writeStorage(p *textLayout) {

@@ -31,7 +31,7 @@ func sampleHealth() Health {
 		Deletes:   Deletes{PositionFiles: 1, Vectors: 2, EqualityFiles: 3, Rows: 4, Ratio: 0.1234},
 		Snapshots: Snapshots{Count: 3, Oldest: &at, Newest: &at, Ages: []AgeBucket{{"1h", 1}, {"", 2}}, Refs: []Ref{{unsafeName, "tag", id, &at}, {"gone", "branch", 5, nil}}},
 		Manifests: Manifests{Count: 9, DeleteCount: 2, Bytes: 12345, Small: 8, Target: 8 << 20, Corrupt: 1, Worst: []CorruptManifest{{unsafeName, unsafeName}}}, Metadata: MetadataFile{Location: unsafeName, Previous: 4},
-		Sort: Sort{OrderID: 2, Order: unsafeName, SortedFiles: 11}, Compaction: CompactionEstimate{100, 10, 120, 30, 1 << 30, 0.08},
+		Sort: Sort{OrderID: 2, Order: unsafeName, SortedFiles: 11}, Compaction: CompactionEstimate{100, 10, 120, 30, 1 << 30, false, 0.08},
 		Storage: Storage{Live: 1 << 40, Retained: 30, Reclaimable: 5, Holders: []Holder{{"tag", unsafeName, 20}, {"trash", "", 10}}, Reason: unsafeName},
 		Notes:   []string{unsafeName}, History: []Point{{at.Add(-time.Hour), 5, 50}, {at, 10, 100}},
 		Orphans: &Orphans{Files: 1, Bytes: 2, Recent: 3, Age: "3d", Listed: 4, ListedBytes: 5, Reason: unsafeName},

@@ -184,3 +184,11 @@ func TestFormatChecks_ListsOnlyFindings(t *testing.T) {
 	assert.Contains(t, FormatChecks(tables, TextOptions{Verbose: true}), "db.a: intact")
 	assert.Contains(t, FormatChecks(tables[:1], TextOptions{}), "db.a: intact")
 }
+
+func TestTotal_PromisesNoFileCountForAMove(t *testing.T) {
+	for repartitions, want := range map[bool]string{false: "write 1 file (", true: "write an unknown number of files ("} {
+		plan := &result.Plan{Total: result.GroupTotals{Files: 60, Outputs: 1, Repartitions: repartitions}}
+		step := result.Step{Step: result.StepCompact, Status: outcome.Planned, Plan: plan}
+		require.Contains(t, total(result.Run{DryRun: true, Tables: []result.Table{{Steps: []result.Step{step}}}}), want)
+	}
+}

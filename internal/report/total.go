@@ -37,8 +37,12 @@ func plannedTotal(t result.Totals, tables int) string {
 
 	text := "would change " + countOfTotal(t.Tables, tables, "table")
 	if t.FilesRead > 0 {
+		outputs := textfmt.Count(t.FilesWritten, "file")
+		if t.Repartitions {
+			outputs = "an unknown number of files"
+		}
 		text += fmt.Sprintf(", read %s (%s), write %s (about %s)",
-			textfmt.Count(t.FilesRead, "data file"), textfmt.Bytes(t.BytesRead), textfmt.Count(t.FilesWritten, "file"), textfmt.Bytes(t.BytesWritten))
+			textfmt.Count(t.FilesRead, "data file"), textfmt.Bytes(t.BytesRead), outputs, textfmt.Bytes(t.BytesWritten))
 	}
 	text += countClause(", expire %s", t.SnapshotsExpired, "snapshot") + countClause(", restore %s", t.FilesRestored, "file")
 	if t.FilesTrashed > 0 {

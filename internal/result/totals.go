@@ -16,6 +16,8 @@ type Totals struct {
 	BytesRead    int64 `json:"bytes_read"`
 	FilesWritten int   `json:"files_written"`
 	BytesWritten int64 `json:"bytes_written"`
+	// Repartitions is as in GroupTotals: FilesWritten is then only a lower bound.
+	Repartitions bool `json:"repartitions,omitempty"`
 
 	SnapshotsExpired int   `json:"snapshots_expired"`
 	FilesDeleted     int   `json:"files_deleted"` // including those purged from a trash
@@ -73,6 +75,7 @@ func (t *Totals) addDone(s Step) {
 func (t *Totals) addPlanned(s Step) {
 	if p := s.Plan; p != nil {
 		t.addRewrite(p.Change())
+		t.Repartitions = t.Repartitions || p.Total.Repartitions
 	}
 	if e := s.Expire; e != nil {
 		if t.SnapshotsExpired += len(e.Snapshots); e.Files.LeftCode == 0 {

@@ -265,6 +265,7 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 				c.FilesAfter = c.FilesBefore - int64(plan.Total.Files-plan.Total.Outputs)
 				c.RequestsAfter = c.RequestsBefore - int64(plan.FilesSaved())
 				c.Bytes = plan.Total.Bytes
+				c.Repartitions = plan.Total.Repartitions
 				c.Benefit = plan.Benefit()
 			}
 		}
