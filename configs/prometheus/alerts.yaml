@@ -94,10 +94,3 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "compactor has had a backlog for four days (remaining file groups and tables: {{ $value }})"
-      - alert: CompactorAwaitsPublishing
-        # A single audit postpones compaction for at most 79 hours.
-        expr: max without (step, reason) (compactor_steps_not_applicable{reason="unpublished-branch"}) > 0
-        for: 98h
-        labels: {severity: ticket}
-        annotations:
-          summary: "write-audit-publish has postponed compaction for four days (tables: {{ $value }}): set compactor.branch, or drop the branch"

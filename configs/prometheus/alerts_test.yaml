@@ -160,16 +160,3 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations: {summary: "compactor exited with code 12: read its report before the next run"}
-  - name: a reused branch postpones compaction
-    interval: 10m
-    input_series:
-      - {series: 'compactor_steps_not_applicable{job="reused",step="compact",reason="unpublished-branch"}', values: "1x600"}
-      - {series: 'compactor_steps_not_applicable{job="abandoned",step="compact",reason="unpublished-branch"}', values: "1x474 0x126"}
-      - {series: 'compactor_steps_not_applicable{job="other",step="compact",reason="file-format"}', values: "1x600"}
-    alert_rule_test:
-      - {eval_time: 78h, alertname: CompactorAwaitsPublishing}
-      - eval_time: 99h
-        alertname: CompactorAwaitsPublishing
-        exp_alerts:
-          - exp_labels: {severity: ticket, job: reused}
-            exp_annotations: {summary: "write-audit-publish has postponed compaction for four days (tables: 1): set compactor.branch, or drop the branch"}

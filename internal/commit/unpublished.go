@@ -2,6 +2,7 @@ package commit
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,24 +15,42 @@ import (
 	"compactor/internal/outcome"
 )
 
-// checkPublished returns ErrSkipped if a commit to main would make a write-audit-publish job fail.
+// ErrAuditInProgress marks an error of CheckPublished whose cause ends by itself, within history.MaxJobDuration.
+var ErrAuditInProgress = errors.New("an audit is in progress")
+
+// checkPublished calls CheckPublished under Config.AwaitsPublishing.
 func (c *Committer) checkPublished(tbl *table.Table) error {
-	if !c.cfg.AwaitsPublishing || c.isFollowing || tbl.CurrentSnapshot() == nil || branchview.Name(tbl) != table.MainBranch {
+	if !c.cfg.AwaitsPublishing || c.isFollowing {
 		return nil
 	}
-	if reason := cmp.Or(unpublishedBranch(tbl.Metadata()), unpublishedSnapshot(tbl.Metadata())); reason != "" {
-		return outcome.WithLimitation(outcome.LimitationUnpublishedBranch, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped))
-	}
-	return nil
+	return CheckPublished(tbl)
 }
 
-// unpublishedBranch describes a branch to which main may be fast-forwarded, which any commit to main would prevent. It
-// returns "" if there is none.
+// CheckPublished returns ErrSkipped if tbl presents main, and a commit would make a write-audit-publish job fail.
+func CheckPublished(tbl *table.Table) error {
+	if tbl.CurrentSnapshot() == nil || branchview.Name(tbl) != table.MainBranch {
+		return nil
+	}
+
+	level, ahead := unpublishedBranches(tbl.Metadata())
+	reason := cmp.Or(level, ahead, unpublishedSnapshot(tbl.Metadata()))
+	if reason == "" {
+		return nil
+	}
+	err := outcome.WithLimitation(outcome.LimitationUnpublishedBranch, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped))
+	if level == "" {
+		return outcome.Mark(ErrAuditInProgress, err)
+	}
+	return err
+}
+
+// unpublishedBranches describes branches to which main may be fast-forwarded, which any commit to main would prevent: one that
+// is level with main, and one that is ahead. Each is "" if there is none.
 //
 // The wait for a branch that is ahead counts from its first write, so neither an abandoned nor a permanent branch stops
 // maintenance. The wait for a branch that is level has no end: Spark keeps writing to its spark.wap.branch, however
 // rarely, and could never publish again.
-func unpublishedBranch(meta table.Metadata) string {
+func unpublishedBranches(meta table.Metadata) (level, ahead string) {
 	const advice = "if your jobs reuse the branch, set the table property compactor.branch=%[1]s to compact it instead"
 	usesWAP := property.Bool(meta.Properties(), property.WAPEnabledKey, false)
 	for name, ref := range meta.Refs() {
@@ -39,19 +58,19 @@ func unpublishedBranch(meta table.Metadata) string {
 			continue
 		}
 
-		ahead, containsMain := history.AheadOfMain(meta, meta.SnapshotByID(ref.SnapshotID))
-		writes := slices.DeleteFunc(ahead, func(s *table.Snapshot) bool { return history.StepOf(s) != "" })
+		commits, containsMain := history.AheadOfMain(meta, meta.SnapshotByID(ref.SnapshotID))
+		writes := slices.DeleteFunc(commits, func(s *table.Snapshot) bool { return history.StepOf(s) != "" })
 		switch {
 		case !containsMain:
 		case len(writes) == 0 && usesWAP:
-			return fmt.Sprintf("write.wap.enabled is set, and branch %[1]q could no longer be published after a commit to main; "+
-				"waiting until it is dropped; "+advice, name)
+			level = fmt.Sprintf("write.wap.enabled is set, and branch %[1]q could no longer be published after a commit to main; "+
+				"drop the branch after each publish, or, "+advice, name)
 		case len(writes) > 0 && time.Now().Before(publishDeadline(writes[0])):
-			return fmt.Sprintf("branch %[1]q is ahead of main, and could not be published after a commit; "+
+			ahead = fmt.Sprintf("branch %[1]q is ahead of main, and could not be published after a commit; "+
 				"waiting until it is published or dropped, or until %[2]s; "+advice, name, publishDeadline(writes[0]).Format(time.RFC3339))
 		}
 	}
-	return ""
+	return level, ahead
 }
 
 // unpublishedSnapshot describes a snapshot that was staged with spark.wap.id, and that a compaction would keep from being

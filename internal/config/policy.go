@@ -49,6 +49,15 @@ func (c *Config) IsSet(table string, props map[string]string, key string) bool {
 	return origins[key].Kind != FromDefault
 }
 
+// SetForTable describes the table property or tables entry that decides a key of a table's policy, or returns "".
+func (c *Config) SetForTable(table string, props map[string]string, key string) string {
+	_, origins, _ := c.resolve(table, props)
+	if origin := origins[key]; origin.Kind != FromDefault && origin != c.origins["defaults."+key] {
+		return origin.String()
+	}
+	return ""
+}
+
 // CheckTable validates a table's properties and the resulting policy. The error is a Violations. A
 // step must not run after an error, because the invalid property may have been meant to retain data.
 //

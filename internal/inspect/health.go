@@ -199,6 +199,8 @@ type StepPrediction struct {
 	Due    bool   `json:"due"`
 	Fails  bool   `json:"fails"` // the step would be skipped as unsafe, or fail
 	Reason string `json:"reason"`
+	// Postponed says why a run would leave work undone although it is due.
+	Postponed string `json:"postponed,omitempty"`
 	// Notes are the step's recommendations, and its decisions that the operator may not expect.
 	Notes []string `json:"notes,omitempty"`
 	// Unknown is true if only a listing of the table's files could tell whether the step has work.

@@ -36,7 +36,7 @@ func (h Health) countDue() (steps int) {
 
 // Totals sums up tables. Sizes are in bytes.
 type Totals struct {
-	Tables, Due                 int
+	Tables, Due, Postponed      int
 	Files, FilesAfter           int64
 	Rewrite                     int64
 	Live, Retained, Reclaimable int64
@@ -48,6 +48,7 @@ func Sum(tables []Health) Totals {
 	listed := map[tablepath.Path]bool{}
 	for _, h := range tables {
 		t.Due += min(h.countDue(), 1)
+		t.Postponed += min(len(h.Waits()), 1)
 		t.Files += h.Data.Files
 		t.FilesAfter += h.Compaction.FilesAfter
 		t.Rewrite += h.Compaction.Bytes
@@ -108,6 +109,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 	}
 
 	for _, h := range ranked {
+		for _, reason := range h.Waits() {
+			paragraph("%s: postponed: %s", h.Title(), reason)
+		}
 		for _, note := range h.Notes {
 			paragraph("%s: %s", h.Title(), note)
 		}
@@ -124,6 +128,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 	}
 	paragraph("Due: %d of %s; compaction would rewrite %s and leave about %s of %s", t.Due, textfmt.Count(t.Tables, "table"),
 		textfmt.Bytes(t.Rewrite), humanize.Comma(t.FilesAfter), textfmt.Count(t.Files, "data file"))
+	if t.Postponed > 0 {
+		paragraph("Postponed: %s", textfmt.Count(t.Postponed, "table"))
+	}
 
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("write ranking: %w", err)

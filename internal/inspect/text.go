@@ -158,6 +158,9 @@ func (h Health) writeSteps(p *textLayout) {
 		case v.Fails:
 			due = "would fail"
 			rowStyle = styleWarn
+		case v.Postponed != "":
+			due = "postponed"
+			rowStyle = styleWarn
 		}
 		if v.Disabled || v.Unknown { // The reason already states the verdict.
 			p.addLine(v.Step, "%s", v.Reason)
@@ -165,10 +168,26 @@ func (h Health) writeSteps(p *textLayout) {
 			p.addLine(v.Step, "%s: %s", due, v.Reason)
 		}
 		p.rows[len(p.rows)-1].style = rowStyle
+		if v.HasOtherWait() {
+			p.addLine("  postponed", "%s", v.Postponed)
+		}
 		for _, note := range v.Notes {
 			p.addLine("  note", "%s", note)
 		}
 	}
+}
+
+// HasOtherWait reports whether work is postponed for another reason than Reason.
+func (v StepPrediction) HasOtherWait() bool { return !strings.Contains(v.Reason, v.Postponed) }
+
+// Waits returns the distinct reasons for which steps are postponed.
+func (h Health) Waits() (reasons []string) {
+	for _, v := range h.Steps {
+		if v.Postponed != "" && !slices.Contains(reasons, v.Postponed) {
+			reasons = append(reasons, v.Postponed)
+		}
+	}
+	return reasons
 }
 
 func (d Deletes) describe() string {
@@ -286,14 +305,26 @@ func (o *Orphans) describe() string {
 	return fmt.Sprintf("%s (%s) older than %s, %s more recent", textfmt.Count(o.Files, "file"), textfmt.Bytes(o.Bytes), o.Age, humanize.Comma(int64(o.Recent)))
 }
 
-// dueSteps lists the steps that are due or would fail.
+// Summary names a step that is due, is postponed or would fail. It returns "" for any other step.
+func (v StepPrediction) Summary() string {
+	switch {
+	case v.Postponed != "":
+		return v.Step + " postponed"
+	case v.Fails:
+		return v.Step + " fails"
+	case v.Due:
+		return v.Step
+	default:
+		return ""
+	}
+}
+
+// dueSteps lists the summaries of the steps.
 func (h Health) dueSteps() string {
 	var due []string
 	for _, v := range h.Steps {
-		if v.Due {
-			due = append(due, v.Step)
-		} else if v.Fails {
-			due = append(due, v.Step+" fails")
+		if summary := v.Summary(); summary != "" {
+			due = append(due, summary)
 		}
 	}
 	return cmp.Or(strings.Join(due, ", "), "-")

@@ -244,6 +244,9 @@ func writeProblems(line lineFunc, s result.Step) {
 		writeSkips(line, "skipped", s.Skipped)
 	}
 	writeSkips(line, "failed", s.Failed)
+	if !strings.Contains(s.Reason, s.Wait) {
+		line("postponed", "%s", s.Wait)
+	}
 	for _, note := range s.Notes {
 		line("note", "%s", note)
 	}

@@ -21,6 +21,7 @@ type Step struct {
 	Code              Code               `json:"-"`
 	Reason            string             `json:"reason,omitempty"`     // the sentence for Code or the error; see report.Explain
 	Limitation        outcome.Limitation `json:"limitation,omitempty"` // set by a run that skipped the step, or some files, without failing
+	Wait              string             `json:"wait,omitempty"`       // why a run leaves work undone although it is due
 	SnapshotBefore    *int64             `json:"snapshot_before"`
 	SnapshotAfter     *int64             `json:"snapshot_after"`
 	Before            TableSize          `json:"before"`

@@ -25,7 +25,7 @@ import (
 )
 
 // A table's hint tells a scheduled run what earlier runs have examined. It is untrusted and optional: it can only
-// postpone work, for at most maxPostponement. docs/adr/0035-a-hint-postpones-work.md has the design.
+// postpone work, for at most maxPostponement, or report a wait early. docs/adr/0035-a-hint-postpones-work.md has the design.
 
 const (
 	// maxPostponement is less than a day, so that every run of a nightly job does all of its work.
@@ -61,6 +61,7 @@ type hint struct {
 	WrittenAt time.Time           `json:"written_at"`
 	Steps     map[string]stepHint `json:"steps"`
 	Attempt   attempt             `json:"attempt,omitzero"`
+	Waits     map[string]waitHint `json:"waits,omitempty"` // by step
 
 	isLoaded, isStored, isDirty bool
 	tracksAttempts              bool // the run has several tables
@@ -131,6 +132,9 @@ func (t Target) loadHint(ctx context.Context) {
 
 	if err != nil || h.Steps == nil {
 		h.Steps = make(map[string]stepHint)
+	}
+	if err != nil || h.Waits == nil {
+		h.Waits = make(map[string]waitHint)
 	}
 
 	// If the writer's clock and the object store's disagree, the earlier one counts.
@@ -248,6 +252,10 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 	if !usesHint {
 		return
 	}
+	if isWaiting := rep.Wait != ""; isWaiting || err == nil {
+		h.rememberWait(op.Traits().Name, isWaiting)
+	}
+
 	last, isKnown := h.Steps[op.Traits().Name]
 	if err != nil || !isFinished(rep) {
 		h.isDirty = h.isDirty || isKnown
@@ -276,5 +284,5 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 // isFinished reports whether a successful step has left no work, and nothing to warn about.
 func isFinished(rep result.Step) bool {
 	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped) > 0 || rep.Orphans != nil && rep.Orphans.Left > 0
-	return (rep.Status == outcome.Done || rep.Status == outcome.NothingToDo) && rep.Limitation == "" && !hasLeftFiles && !rep.WasDeferred
+	return (rep.Status == outcome.Done || rep.Status == outcome.NothingToDo) && rep.Limitation == "" && rep.Wait == "" && !hasLeftFiles && !rep.WasDeferred
 }

@@ -125,10 +125,11 @@ func TestLevelBranch_PostponesMainOnlyForWAP(t *testing.T) {
 	} {
 		h := newBranchedTable(t)
 		set("write.wap.enabled", "true")(h)
-		h.wait(30 * 24 * time.Hour)
-		rep := h.run()[result.StepCompact]
-		require.Equal(t, outcome.LimitationUnpublishedBranch, rep.Limitation, name)
-		require.Contains(t, rep.Reason, "compactor.branch="+steptest.AuditBranch, name)
+		h.wait(78 * time.Hour)
+		require.Equal(t, outcome.LimitationUnpublishedBranch, h.run()[result.StepCompact].Limitation, name)
+
+		h.wait(2 * time.Hour)
+		require.Contains(t, h.requireOverdue(), "compactor.branch="+steptest.AuditBranch, name)
 
 		endWait(h)
 		require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status, name)

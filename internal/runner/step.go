@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
+	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
@@ -20,7 +21,7 @@ import (
 	"compactor/internal/result"
 )
 
-// Operation applies a step to any table. It may also implement Recurring, ColdFinder, Reclaimer or SelfLoading.
+// Operation applies a step to any table. It may also implement Recurring, ColdFinder, WorkFinder, Reclaimer or SelfLoading.
 type Operation interface {
 	Traits() Traits
 	Run(ctx context.Context, t Target) (result.Step, error)
@@ -137,10 +138,18 @@ func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 }
 
 // RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is
-// reported without an error, because it would otherwise fail every scheduled run. A panic is returned as an
-// error, so that the other tables are still maintained.
+// reported without an error, because it would otherwise fail every scheduled run. So is a wait, until it is overdue.
+// A panic is returned as an error, so that the other tables are still maintained.
 func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Step, err error) {
 	defer parallel.Recover(&err)
+	rep, err := t.runOnBranch(ctx, op)
+	if err != nil || t.explicit || rep.Wait != "" {
+		return rep, err
+	}
+	return t.reportNeglectedMain(ctx, op, rep)
+}
+
+func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, err error) {
 	t, err = t.OnBranch(branchview.Name(t.viewFor(op)))
 	if err != nil {
 		return t.rejectBranch(op, err)
@@ -178,6 +187,9 @@ func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Ste
 		rep.Reason = report.UnsupportedFileSystem(t.Table.MetadataLocation())
 	}
 	rep.Reason = cmp.Or(rep.Reason, outcome.Message(err))
+	if rep.Limitation.IsWait() && rep.Status == outcome.Skipped {
+		return t.reportWait(ctx, op, rep, wait{reason: rep.Reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress)})
+	}
 	return rep, nil
 }
 

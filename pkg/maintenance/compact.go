@@ -156,6 +156,14 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 	return explained(t, rep, err)
 }
 
+// HasWork implements runner.WorkFinder.
+func (op compactOp) HasWork(ctx context.Context, t runner.Target, now time.Time) (bool, error) {
+	o, endProgress := op.options(t)
+	defer endProgress()
+	o.Compact.Plan.Now = now
+	return compact.HasWork(ctx, o.Commit, t.Table, o.Compact)
+}
+
 // planOptions returns the options of the planner that a policy sets.
 func planOptions(t runner.Target) planner.Options {
 	p := t.Policy.Compact

@@ -13,6 +13,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
+	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/support"
@@ -58,8 +59,9 @@ type Health struct {
 	Manifests, Snapshots  int
 	DataBytes             int64
 	ReclaimableBytes      int64    // by expiration and, with EstimateOrphans, by orphan removal
-	ScanCost              float64  // of a full scan, as a multiple of that after a rewrite; 0 if unknown
+	ScanCost              float64  // an estimate for a full scan, as a multiple of that after a rewrite; 0 if unknown
 	Due                   []string // the steps for which Run would find work, such as "compact"
+	Postponed             []string // the steps whose work Run would leave undone, for example until a branch is published
 }
 
 func newHealth(h inspect.Health) Health {
@@ -74,6 +76,9 @@ func newHealth(h inspect.Health) Health {
 	for _, step := range h.Steps {
 		if step.Due {
 			out.Due = append(out.Due, step.Step)
+		}
+		if step.Postponed != "" {
+			out.Postponed = append(out.Postponed, step.Step)
 		}
 	}
 	return out
@@ -195,6 +200,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 
 	ctx = tgt.Runner.TableContext(ctx, tgt.Table.Identifier())
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
+	if runner.LacksBranch(err) && tgt.MainNeglected() != "" {
+		view, err = tgt.OnBranch(table.MainBranch)
+	}
 	if err != nil {
 		return inspect.Health{}, err
 	}
@@ -254,6 +262,7 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			v.Due = err == nil && rep.Status == outcome.Planned
 			v.Fails = err != nil
 			v.Reason = tablename.EscapeAndJoinLines(rep.Reason)
+			v.Postponed = tablename.EscapeAndJoinLines(rep.Wait)
 			v.Notes = rep.Notes
 			v.Unknown = name == result.StepOrphans && h.Orphans == nil && rep.Status == outcome.NothingToDo
 			if err != nil {
@@ -292,7 +301,8 @@ const largeTableFiles = 100_000
 func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
 	p, d := t.Policy.Compact, h.Deletes
 	isRestricted := p.Where != "" || p.MinPartitionIdle > 0 || support.UnwritableReason(t.Table) != ""
-	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted {
+	mayWait := t.MainNeglected() != "" || commit.CheckPublished(t.Table) != nil
+	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted || mayWait {
 		return false
 	}
 

@@ -32,6 +32,7 @@ var (
 	_                    = []runner.Recurring{compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 	_                    = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
 	_ runner.ColdFinder  = compactOp{}
+	_ runner.WorkFinder  = compactOp{}
 	_ runner.SelfLoading = (*repairOp)(nil)
 )
 

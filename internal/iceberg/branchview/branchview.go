@@ -46,6 +46,19 @@ func Table(tbl *table.Table, name string) *table.Table {
 	return table.New(tbl.Identifier(), Metadata(tbl.Metadata(), name), tbl.MetadataLocation(), tbl.FS, nil)
 }
 
+type pastView struct {
+	table.Metadata
+
+	head *table.Snapshot
+}
+
+func (v pastView) CurrentSnapshot() *table.Snapshot { return v.head }
+
+// AsOf returns a view whose current snapshot is head. It presents no branch, so it is only for reading.
+func AsOf(tbl *table.Table, head *table.Snapshot) *table.Table {
+	return table.New(tbl.Identifier(), pastView{tbl.Metadata(), head}, tbl.MetadataLocation(), tbl.FS, nil)
+}
+
 // Main undoes Table.
 func Main(tbl *table.Table) *table.Table { return Table(tbl, table.MainBranch) }
 

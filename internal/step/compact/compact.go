@@ -66,6 +66,17 @@ func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.T
 	return c.End(ctx, c.RunOn(ctx, tbl, nil))
 }
 
+// HasWork reports whether the current snapshot of tbl needs compaction, whether or not that could commit. It reads only manifests.
+func HasWork(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (bool, error) {
+	o.ManifestsOnly = true
+	o.limitSortedGroups(tbl)
+	c := New(commit.Begin(cfg, result.StepCompact, tbl), nil, o)
+	defer c.closeBatches()
+
+	c.startPass(o.Plan)
+	return c.planNextWork(ctx, tbl)
+}
+
 // Compaction moves through the batches of one table. Its exported methods let package distributed have
 // the groups rewritten elsewhere.
 type Compaction struct {

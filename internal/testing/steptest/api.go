@@ -48,6 +48,12 @@ func (f *Fixture) Run(compaction maintenance.Step) (map[string]result.Step, erro
 	return steps, err
 }
 
+// Maintainer returns the public API with the fixture's settings.
+func (f *Fixture) Maintainer() *maintenance.Maintainer {
+	m, _ := f.maintainer(nil)
+	return m
+}
+
 // Tasks plans a compaction through the public API.
 func (f *Fixture) Tasks(compaction maintenance.Step) ([]maintenance.Task, error) {
 	m, options := f.maintainer(compaction)

@@ -1,0 +1,156 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+)
+
+// A scheduled step waits, without an error, if it has work but must not commit. Only the operator can end some of these
+// waits, and short ones can recur in every run. The step therefore fails once its work has been due for maxQuietWait,
+// and still commits nothing. docs/adr/0041-a-long-wait-becomes-loud.md has the design.
+
+// maxQuietWait is as long as a single audit can postpone a step.
+const maxQuietWait = history.MaxJobDuration
+
+// WorkFinder is an Operation that can plan a snapshot on which it will not work.
+type WorkFinder interface {
+	// HasWork reports whether the current snapshot of t.Table needs the step, as of the given time. It reads only manifests.
+	HasWork(ctx context.Context, t Target, now time.Time) (bool, error)
+}
+
+// wait is the reason why a step leaves its work on main undone.
+type wait struct {
+	reason       string // including what ends the wait
+	endsByItself bool
+}
+
+// waitHint is the record of a wait that every run has met.
+type waitHint struct {
+	Since time.Time `json:"since"`
+}
+
+// reportWait adds a wait to the result of a step. It returns an error if the wait has lasted too long.
+func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w wait) (result.Step, error) {
+	rep.Wait = w.reason
+	if !t.isOverdue(ctx, op, w) {
+		return rep, nil
+	}
+
+	rep.Wait = fmt.Sprintf("work has been due for over %.0f hours: %s", maxQuietWait.Hours(), w.reason)
+	if w.endsByItself {
+		rep.Wait += "; otherwise, schedule some runs outside of your audits"
+	}
+	rep.Limitation = ""
+	if rep.Status == outcome.Skipped {
+		rep.Reason = rep.Wait
+		return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrSkipped)
+	}
+	rep.Status = outcome.Partial
+	rep.Reason += "; " + rep.Wait
+	return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
+}
+
+// isOverdue reports whether the hint or the table's history shows that the work has been due for maxQuietWait. Old work does
+// not count against a wait that ends by itself, because a first or a weekly run may meet an audit by chance.
+func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
+	cutoff := time.Now().Add(-maxQuietWait)
+	if t.hint != nil {
+		if first, isKnown := t.hint.Waits[op.Traits().Name]; isKnown && first.Since.Before(cutoff) {
+			return true
+		}
+	}
+
+	finder, canPlan := op.(WorkFinder)
+	if w.endsByItself || !canPlan {
+		return false
+	}
+	view := t.viewOfWait(op)
+	for s := range history.Ancestry(view.Metadata(), view.CurrentSnapshot()) {
+		if s.TimestampMs <= cutoff.UnixMilli() {
+			t.Table = branchview.AsOf(view, s)
+			wasDue, err := finder.HasWork(ctx, t, cutoff)
+			if err != nil { // The snapshot may have just expired.
+				t.Log.Debug().Err(err).Str("table", t.Name).Msg("cannot tell how long the work has been due")
+			}
+			return wasDue
+		}
+		if history.Count(s, "deleted-data-files") > 0 && history.PreservesRows(s.Summary) {
+			return false // Someone has compacted the table since.
+		}
+	}
+	return false
+}
+
+// viewOfWait returns the branch that has the step's postponed work.
+func (t Target) viewOfWait(op Operation) *table.Table {
+	if t.MainNeglected() != "" {
+		return branchview.Main(t.Table)
+	}
+	return t.viewFor(op)
+}
+
+// MainNeglected explains why compaction cannot reach main, if the table's own setting selects a branch that cannot be
+// published. Otherwise it returns "". A branch in the flags or the defaults defines the job, which then ignores main.
+func (t Target) MainNeglected() string {
+	main := branchview.Main(t.Table)
+	branch := t.policyView()
+	setting := t.Runner.Config.SetForTable(policyName(t.Table.Identifier()), t.Table.Properties(), "branch")
+	if setting == "" || branchview.Name(branch) == table.MainBranch || main.CurrentSnapshot() == nil {
+		return ""
+	}
+
+	state := "no longer exists"
+	if head := branch.CurrentSnapshot(); head != nil {
+		if _, containsMain := history.AheadOfMain(main.Metadata(), head); containsMain {
+			return ""
+		}
+		state = "can no longer be published, because main has other commits"
+	}
+	return fmt.Sprintf("main is not compacted, because %s selects branch %q, which %s; remove that setting, or schedule another run with --branch main",
+		setting, branchview.Name(branch), state)
+}
+
+// reportNeglectedMain adds a wait to the result of a step that has followed the policy's branch, if main needs it too.
+func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep result.Step) (result.Step, error) {
+	finder, canPlan := op.(WorkFinder)
+	if !canPlan {
+		return rep, nil
+	}
+	reason := t.MainNeglected()
+	if reason == "" {
+		return rep, nil
+	}
+
+	onMain := t
+	onMain.Table = branchview.Main(t.Table)
+	isDue, err := finder.HasWork(ctx, onMain, time.Now())
+	if err != nil {
+		rep.Status = outcome.Of(err).Status
+		rep.Reason = err.Error()
+	}
+	if !isDue {
+		return rep, err
+	}
+	return t.reportWait(ctx, op, rep, wait{reason: reason})
+}
+
+// rememberWait records in the hint when a step began to wait, or that it no longer does.
+func (h *hint) rememberWait(step string, isWaiting bool) {
+	first, isKnown := h.Waits[step]
+	switch {
+	case isWaiting && (!isKnown || time.Until(first.Since) > maxClockSkew):
+		h.Waits[step] = waitHint{Since: time.Now().UTC()}
+		h.isDirty = true
+	case !isWaiting && isKnown:
+		delete(h.Waits, step)
+		h.isDirty = true
+	}
+}

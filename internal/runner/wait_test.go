@@ -1,0 +1,160 @@
+package runner_test
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
+	"github.com/stretchr/testify/require"
+
+	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
+)
+
+const day = 24 * time.Hour
+
+func (h hintedTable) setProperty(key, value string) {
+	h.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{key: value}))
+}
+
+// runAll is like "compactor run --all".
+func (h hintedTable) runAll(o maintenance.RunOptions) error {
+	_, err := h.Maintainer().Run(h.T.Context(), maintenance.Tables{All: true}, o)
+	return err
+}
+
+// requireOverdue expects a run to exit with code 3 and to leave main alone. It returns the message.
+func (h hintedTable) requireOverdue() string {
+	h.T.Helper()
+	head := history.Head(h.Load())
+	err := h.runAll(maintenance.RunOptions{})
+	require.ErrorContains(h.T, err, "work has been due for over 79 hours")
+	require.Equal(h.T, 3, outcome.Of(err).ExitCode)
+	require.Equal(h.T, head, history.Head(h.Load()))
+	return err.Error()
+}
+
+func TestWait_CountsFromWhenTheWorkIsDue(t *testing.T) {
+	t.Parallel()
+	for name, losesHint := range map[string]bool{"with a hint": false, "from the history alone": true} {
+		h := newHintedTable(t, steptest.Options{}, 2, false)
+		h.commit(h.fullFiles(1)...)
+		h.setProperty("write.wap.enabled", "true")
+		publish := func() { h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch) }
+		pass := func(d time.Duration) {
+			h.wait(d)
+			if losesHint {
+				require.NoError(t, os.RemoveAll(h.hintPath))
+			}
+		}
+
+		publish()
+		pass(30 * day)
+		require.NoError(t, h.runAll(maintenance.RunOptions{}), "%s: nothing is due", name)
+
+		for first := 1; first < 20; first += 10 {
+			h.appendSmallFiles(first)
+			publish()
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), name)
+			pass(3 * day)
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), name)
+			pass(day)
+			h.requireOverdue()
+
+			// Manual maintenance starts the count again.
+			_, err := h.Maintainer().Apply(t.Context(), maintenance.Tables{All: true}, maintenance.CompactOptions{}, maintenance.ManifestsOptions{})
+			require.NoError(t, err)
+			publish()
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), name)
+		}
+	}
+}
+
+func TestWait_IsLoudIfEveryRunMeetsAnAudit(t *testing.T) {
+	t.Parallel()
+	h := newBranchedTable(t)
+	h.wait(30 * day) // Old work alone is no reason.
+
+	for night := range 5 {
+		h.AppendToBranch(steptest.AuditBranch, 10+3*night)
+		if night < 4 {
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), "night %d", night)
+		} else {
+			require.Contains(t, h.requireOverdue(), "outside of your audits")
+		}
+		h.PointRef(table.MainBranch, table.BranchRef, steptest.AuditBranch)
+		h.wait(day)
+	}
+
+	require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status, "the printed advice")
+	h.appendSmallFiles(100)
+	h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+	h.AppendToBranch(steptest.AuditBranch, 110)
+	require.NoError(t, h.runAll(maintenance.RunOptions{}), "the next wait is new")
+}
+
+func TestWait_BranchSettingNeglectsMain(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(hintedTable){
+		"no longer exists":           func(h hintedTable) { h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch)) },
+		"can no longer be published": func(h hintedTable) { h.AppendToBranch(table.MainBranch, 20) },
+	} {
+		for advice, follow := range map[string]func(hintedTable){
+			"remove that setting": func(h hintedTable) { h.CommitUpdates(table.NewRemovePropertiesUpdate([]string{"compactor.branch"})) },
+			"--branch main":       func(h hintedTable) { require.NoError(t, h.runAll(maintenance.RunOptions{Branch: table.MainBranch})) },
+		} {
+			h := newBranchedTable(t)
+			h.setProperty("compactor.branch", steptest.AuditBranch)
+			h.run()
+			h.wait(30 * day)
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), "the compaction awaits the next publish")
+
+			change(h)
+			h.wait(4 * day)
+			message := h.requireOverdue()
+			require.Contains(t, message, "table property compactor.branch")
+			require.Contains(t, message, name)
+			require.Contains(t, message, advice)
+			require.NoError(t, h.runAll(maintenance.RunOptions{Branch: steptest.AuditBranch}), "a job for one branch ignores main")
+
+			follow(h)
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), advice)
+			require.Equal(t, result.StepCompact, history.StepOf(h.Load().CurrentSnapshot()), advice)
+		}
+	}
+}
+
+func TestInspect_ShowsPostponedWork(t *testing.T) {
+	t.Parallel()
+	for reason, props := range map[string]iceberg.Properties{
+		"could no longer be published": {"write.wap.enabled": "true"},
+		"no longer exists":             {"compactor.branch": "dropped"},
+		"":                             {"owner": "test"},
+	} {
+		h := newBranchedTable(t)
+		h.CommitUpdates(table.NewSetPropertiesUpdate(props))
+		h.CreateTable(table.Identifier{"ns", "other"})
+
+		rep, err := h.Maintainer().Inspect(t.Context(), maintenance.Tables{All: true}, maintenance.InspectOptions{})
+		require.NoError(t, err)
+		var page bytes.Buffer
+		require.NoError(t, rep.WriteHTML(&page))
+		overview, _, _ := bytes.Cut(page.Bytes(), []byte("</section>"))
+
+		require.Len(t, rep.Tables, 2)
+		postponed := append(rep.Tables[0].Postponed, rep.Tables[1].Postponed...)
+		if reason == "" {
+			require.Empty(t, postponed)
+			require.NotContains(t, string(overview), "postponed")
+			continue
+		}
+		require.Equal(t, []string{result.StepCompact}, postponed)
+		require.Contains(t, string(overview), reason)
+	}
+}
