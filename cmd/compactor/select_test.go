@@ -105,6 +105,33 @@ func withPolicies(t *testing.T, config, sections string) *fixture {
 	return &fixture{t: t, config: path, env: map[string]string{"COMPACTOR_CONFIG": path}}
 }
 
+func TestSelect_AdviceForOneNameKeepsTheHistory(t *testing.T) {
+	testenv.SkipIfShort(t)
+	t.Parallel()
+	config, cat := newEmbeddedCatalog(t)
+	ctx := storetest.Context(t.Context(), cat.Store())
+	ident := table.Identifier{"hr", "people"}
+	tabletest.Create(ctx, t, cat.Client(), ident, tabletest.Schema())
+	tbl, err := cat.LoadTable(ctx, ident)
+	require.NoError(t, err)
+	tbl = tabletest.AppendFiles(t, tbl, 2, 1)
+	runWith := func(pattern string) execution {
+		policies := "defaults: {expire: {older_than: 0s}}\ntables: [{match: '" + pattern + "', expire: {older_than: 90d}}]"
+		return withPolicies(t, config, policies).compactor("expire", "--all")
+	}
+
+	for name, advice := range map[string]string{"people": "NAMESPACE.people for a table", "hr": "hr.* for a namespace"} {
+		rejected := runWith(name)
+		require.Equal(t, 2, rejected.code)
+		require.Contains(t, rejected.stderr, advice)
+
+		followed := runWith(strings.Replace(strings.Fields(advice)[0], "NAMESPACE", "hr", 1))
+		require.Zero(t, followed.code, followed.stderr)
+		require.NoError(t, tbl.Refresh(ctx))
+		require.Len(t, tbl.Metadata().Snapshots(), 2)
+	}
+}
+
 func TestSelect_RejectsNamespacePatterns(t *testing.T) {
 	testenv.SkipIfShort(t)
 	t.Parallel()
@@ -139,7 +166,7 @@ func TestSelect_RejectsNamespacePatterns(t *testing.T) {
 		for _, pattern := range invalid {
 			for _, r := range expireWith(pattern) {
 				require.Equal(t, 2, r.code, "%s: %s", pattern, r.stderr)
-				require.Contains(t, r.stderr, "write "+strings.TrimSuffix(pattern, ".")+".* for its tables")
+				require.Contains(t, r.stderr, " "+strings.TrimSuffix(pattern, ".")+".* for ")
 			}
 		}
 		require.NoError(t, tbl.Refresh(ctx))

@@ -52,14 +52,16 @@ func NamespacePatternError(pattern string) error {
 	return fmt.Errorf("%s %w; write %s.* for its tables, or namespace.table", pattern, ErrNamespacePattern, strings.TrimSuffix(pattern, "."))
 }
 
-// CheckGlob returns an error if pattern is malformed, or if it has only a namespace, like
+// CheckGlob returns an error if pattern is malformed, or if it lacks a namespace or a table, like
 // "sales" and "sales.eu.". Only the catalog knows whether "sales.eu" is a table.
 func CheckGlob(pattern string) error {
 	if _, err := path.Match(toPathPattern(pattern), ""); err != nil {
 		return fmt.Errorf("%q is not a glob: %w", pattern, err)
 	}
-	isOneName := pattern != "" && !IsGlob(pattern) && !strings.Contains(pattern, ".")
-	if isOneName || strings.HasSuffix(pattern, ".") {
+	if pattern != "" && !IsGlob(pattern) && !strings.Contains(pattern, ".") {
+		return fmt.Errorf("%[1]s matches no table, because it has only one name; write NAMESPACE.%[1]s for a table, or %[1]s.* for a namespace", pattern)
+	}
+	if strings.HasSuffix(pattern, ".") {
 		return NamespacePatternError(pattern)
 	}
 	return nil
