@@ -183,7 +183,7 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 	if c.verdict, err = c.owner.Check(ctx, tbl, ownership.Request{Commits: commits, Deletes: deletes}); err != nil || !deletes {
 		return err
 	}
-	if err := checkLocation(ctx, files, tbl); err != nil {
+	if err := checkLocation(ctx, c.owner, files, tbl); err != nil {
 		return err
 	}
 
@@ -327,7 +327,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 // adviseOutside notes how to delete the files that are out of scope: the recorded ones, and those that a sweep has found.
 func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []string) {
 	if files := slices.AppendSeq(slices.Clone(found), maps.Keys(c.outside)); len(files) > 0 {
-		c.advice = newOutsideAdvice(ctx, tbl, files)
+		c.advice = newOutsideAdvice(ctx, c.owner, tbl, files)
 	}
 }
 

@@ -158,7 +158,7 @@ func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	}
 	s.tbl = tbl
 	s.storage = files
-	return checkLocation(ctx, files, tbl)
+	return checkLocation(ctx, s.owner, files, tbl)
 }
 
 // Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,

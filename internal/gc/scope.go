@@ -25,7 +25,7 @@ import (
 const maxAdvisedDirs = 10
 
 // checkLocation returns ErrSkipped if the table's location, which has its trash and its records, is out of scope.
-func checkLocation(ctx context.Context, files *store.FS, tbl *table.Table) error {
+func checkLocation(ctx context.Context, owner *ownership.Checker, files *store.FS, tbl *table.Table) error {
 	if files.CheckScope(tbl.Location()) == nil {
 		return nil
 	}
@@ -35,14 +35,32 @@ func checkLocation(ctx context.Context, files *store.FS, tbl *table.Table) error
 
 	dirs := append([]string{tbl.Location(), tablepath.Parent(tbl.MetadataLocation())}, tablepath.WritePaths(tbl.Properties())...)
 	return fmt.Errorf("the current metadata file is not in %s/metadata, so that location may belong to someone else; %s: %w",
-		strings.TrimRight(tbl.Location(), "/"), locationsAdvice(ctx, tbl, dirs), outcome.ErrSkipped)
+		strings.TrimRight(tbl.Location(), "/"), locationsAdvice(ctx, owner, tbl, dirs), outcome.ErrSkipped)
 }
 
-// locationsAdvice returns the line of configuration that adds dirs to the table's scope, and says what that permits.
-func locationsAdvice(ctx context.Context, tbl *table.Table, dirs []string) string {
-	return fmt.Sprintf("listing a location lets the table's owner have any file in it deleted, including those of other tables; "+
-		"to permit that, add this line under \"tables:\" in the configuration file: - {match: %q, expire: {locations: %q}}",
-		tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), dirs)...), ", "))
+// locationsAdvice returns the line of configuration that adds dirs to the table's scope, and says what that permits. It
+// omits the directories of other tables, whose live files the line would let this table delete.
+func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, dirs []string) string {
+	var clauses, unowned []string
+	for _, dir := range tablepath.DistinctDirs(dirs) {
+		switch other, err := owner.OwnerOf(ctx, tbl, dir); {
+		case err != nil:
+			return "the run ended before other tables could be ruled out"
+		case other == "":
+			unowned = append(unowned, dir)
+		case slices.Contains(tablepath.WritePaths(tbl.Properties()), dir) || dir == tbl.Location():
+			clauses = append(clauses, fmt.Sprintf("%s belongs to table %s, so give this table a directory of its own", dir, other))
+		default:
+			clauses = append(clauses, fmt.Sprintf("%s belongs to table %s, which may still use the files", dir, other))
+		}
+	}
+
+	if len(unowned) > 0 {
+		clauses = append(clauses, fmt.Sprintf("listing a location lets the table's owner have any file in it deleted, including those of other tables; "+
+			"to permit that, add this line under \"tables:\" in the configuration file: - {match: %q, expire: {locations: %q}}",
+			tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), unowned)...), ", ")))
+	}
+	return strings.Join(clauses, "; ")
 }
 
 // OutsideAdvice says how to delete the expired files that are out of scope. It is zero if there are none.
@@ -55,7 +73,7 @@ type OutsideAdvice struct {
 
 // newOutsideAdvice covers only the table's own files if there are any, so that following it deletes no imported file.
 // files must not be empty.
-func newOutsideAdvice(ctx context.Context, tbl *table.Table, files []string) OutsideAdvice {
+func newOutsideAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, files []string) OutsideAdvice {
 	slices.Sort(files)
 	files = slices.Compact(files)
 
@@ -67,7 +85,7 @@ func newOutsideAdvice(ctx context.Context, tbl *table.Table, files []string) Out
 	}
 	if len(writePaths) > 0 {
 		return OutsideAdvice{NeedsOperator: true, Text: fmt.Sprintf("cannot free %s, because the table writes to a location that expire.locations does not list; %s",
-			textfmt.Count(len(writePaths), "expired file"), locationsAdvice(ctx, tbl, writePaths))}
+			textfmt.Count(len(writePaths), "expired file"), locationsAdvice(ctx, owner, tbl, writePaths))}
 	}
 
 	var dirs []string
@@ -80,7 +98,7 @@ func newOutsideAdvice(ctx context.Context, tbl *table.Table, files []string) Out
 	if slices.ContainsFunc(files, func(file string) bool { return tablepath.IsUnderAny(file, []string{tbl.Location()}) }) {
 		where += ", where a symbolic link or a dot segment leads"
 	}
-	return OutsideAdvice{Text: fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, tbl, dirs))}
+	return OutsideAdvice{Text: fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, owner, tbl, dirs))}
 }
 
 // hashedDirs matches the directories that write.object-storage.enabled creates since Iceberg 1.7.

@@ -46,10 +46,31 @@ func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
 			} else {
 				require.NoError(t, err, "an imported file needs no attention")
 			}
+			advice := rep.Reason + strings.Join(rep.Notes, " ")
+			require.Regexp(t, "belongs to table ns.victim|another table in the same location", advice)
+			require.NotContains(t, advice, "locations: ", "that line would let the table delete the other's live files")
 			require.Equal(t, rows, tabletest.Rows(t, otherTable))
 			require.Equal(t, 2, rep.Expire.Files.ContentFiles, "the table's own files are deleted")
 		})
 	}
+}
+
+func TestExpire_AdviceCoversOnlyDirectoriesOfNoTable(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	neighbor := f.CreateTable(table.Identifier{"ns", "other"})
+	neighborDir := strings.TrimPrefix(neighbor.Location(), "file://"+f.Dir+"/") + "/data"
+	imported := createWithImportedFiles(f, "landing", neighborDir)
+
+	rep, err := f.Apply(maintenance.ExpireOptions{})
+	require.NoError(t, err)
+	_, line, found := strings.Cut(strings.Join(rep.Notes, " "), `{locations: "`)
+	require.True(t, found, rep.Notes)
+
+	f.Settings["defaults.expire.locations"], _, _ = strings.Cut(line, `"`)
+	_, err = f.Apply(maintenance.ExpireOptions{})
+	require.NoError(t, err)
+	require.NoFileExists(t, imported[0])
+	require.FileExists(t, imported[1])
 }
 
 // The location contains the metadata file, so the table does not look like a copy.

@@ -53,13 +53,14 @@ type Index struct {
 type entry struct {
 	ident       table.Identifier
 	uuid        uuid.UUID
+	location    string
 	directories []string          // the location, the default data directory and the write paths
 	prepared    []store.Directory // the same, because a run compares every pair of tables
 	err         error             // why the table could not be loaded
 }
 
 func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
-	e := &entry{ident: ident, uuid: h.TableUUID(), directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
+	e := &entry{ident: ident, uuid: h.TableUUID(), location: h.Location, directories: append(tablepath.WritePaths(h.Properties), h.Location, strings.TrimRight(h.Location, "/")+"/data")}
 	for _, dir := range e.directories {
 		e.prepared = append(e.prepared, store.NewDirectory(dir))
 	}

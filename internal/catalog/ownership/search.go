@@ -174,8 +174,8 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	}
 
 	for _, e := range n.entries {
-		if e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location()) {
-			continue // It is a link or an earlier name. Otherwise it would be the SecondName.
+		if e.isAliasOf(tbl) {
+			continue
 		}
 		for i, dir := range e.prepared {
 			if !slices.ContainsFunc(prepared, dir.MayBeIn) {
@@ -191,6 +191,36 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	}
 	slices.SortStableFunc(guests, func(a, b Guest) int { return strings.Compare(a.Name, b.Name) })
 	return guests
+}
+
+// isAliasOf reports whether the entry is a link to tbl or an earlier name of it. Otherwise it would be the SecondName.
+func (e *entry) isAliasOf(tbl *table.Table) bool {
+	return e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location())
+}
+
+// OwnerOf returns the name of another table than tbl that has dir in its location or in one of its write paths, or "". Tables
+// may share a write path, so only locations count for a directory to which tbl writes. It searches the nearest tables,
+// and fails only if ctx ends.
+func (o *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
+	n, err := o.opts.Index.search(ctx, o.opts.Catalog, tbl.Identifier(), Nearest)
+	if err != nil {
+		return "", err
+	}
+
+	isWritePath := slices.Contains(tablepath.WritePaths(tbl.Properties()), dir)
+	var owners []string
+	for _, e := range n.entries {
+		if e.location == "" || e.isAliasOf(tbl) {
+			continue
+		}
+		if tablepath.IsUnderAny(dir, []string{e.location}) || (!isWritePath && tablepath.IsUnderAny(dir, e.directories)) {
+			owners = append(owners, e.name())
+		}
+	}
+	if len(owners) == 0 {
+		return "", nil
+	}
+	return slices.Min(owners), nil
 }
 
 // NameOf returns the name of the table with the given UUID, or "" if the search has found none.
