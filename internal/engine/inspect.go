@@ -17,6 +17,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store/tableio"
@@ -170,8 +171,12 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	if inFile, ok := errors.AsType[*parquet.FileError](err); ok && inFile.Path == f.Data.FilePath() {
 		err = inFile.Err
 	}
-	if ruleOf(err) == column.RuleMemory {
+	switch ruleOf(err) {
+	case column.RuleMemory:
 		err = fmt.Errorf("%w; raise --memory", err)
+	case schema.RuleUnmapped:
+		err = fmt.Errorf("%w; to keep its values, map that name to a new or an existing column in the table property %s, as Spark's ADD COLUMN does; "+
+			"to discard them, add and map a column, and then drop it", err, table.DefaultNameMappingKey)
 	}
 	return SkippedFile{File: f.Data, Err: err}
 }

@@ -187,3 +187,49 @@ func TestSplice_InvalidNameMapping(t *testing.T) {
 		})
 	}
 }
+
+func TestSplice_AdviceForUnmappedColumn(t *testing.T) {
+	index := iceberg.NestedField{ID: 6, Name: "__index_level_0__", Type: iceberg.PrimitiveTypes.Int64}
+	addIndex := func(e *fixture) {
+		e.Commit(func(tx *table.Transaction) {
+			require.NoError(e.T, tx.UpdateSchema(true, false).AddColumn([]string{index.Name}, index.Type, "", false, nil).Commit())
+		})
+		e.setNameMapping(e.Load().Schema().NameMapping())
+	}
+
+	for advice, c := range map[string]struct {
+		stored *iceberg.Schema
+		follow func(*fixture)
+		kept   int // the field ID of the unmapped column's values, if they stay
+	}{
+		"an existing column": {schemaWithNames("number", "st", "a"), func(e *fixture) { e.setNameMapping(mappingWithAliases()) }, 1},
+		"a new":              {schemaWithNames("id", "st", "a", index), addIndex, index.ID},
+		"then drop it": {schemaWithNames("id", "st", "a", index), func(e *fixture) {
+			addIndex(e)
+			e.Commit(func(tx *table.Transaction) {
+				require.NoError(e.T, tx.UpdateSchema(true, false).DeleteColumn([]string{index.Name}).Commit())
+			})
+		}, 0},
+	} {
+		t.Run(advice, func(t *testing.T) {
+			e := newFixture(t, schemaWithNames("id", "st", "a"), *iceberg.UnpartitionedSpec, nil)
+			e.setNameMapping(e.Load().Schema().NameMapping())
+			e.addWithoutIDs(c.stored, 30)
+			e.addWithoutIDs(c.stored, 40)
+
+			plan := e.plan(planner.Options{RewriteAll: true})
+			require.NoError(t, Inspect(t.Context(), e.Load(), plan))
+			require.Empty(t, plan.Groups)
+			require.Contains(t, plan.Skipped[0].Reason, advice)
+
+			c.follow(e)
+			res := e.compareWithInputs()
+			require.EqualValues(t, 70, res.RowsOut)
+			if c.kept == 0 {
+				require.NotContains(t, res.Outputs[0].ValueCounts(), index.ID)
+			} else {
+				require.Less(t, res.Outputs[0].NullValueCounts()[c.kept], res.Outputs[0].ValueCounts()[c.kept])
+			}
+		})
+	}
+}

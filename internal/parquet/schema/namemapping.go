@@ -46,7 +46,10 @@ func assignID(n *parquet.Node, fields []iceberg.MappedField, name string) error 
 	unmapped := &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: n.Name}
 	named := func(f iceberg.MappedField) bool { return slices.Contains(f.Names, name) }
 	at := slices.IndexFunc(fields, named)
-	if at < 0 || slices.ContainsFunc(fields[at+1:], named) {
+	if at < 0 {
+		return &parquet.UnsupportedError{Rule: RuleUnmapped, Detail: n.Name}
+	}
+	if slices.ContainsFunc(fields[at+1:], named) {
 		return unmapped
 	}
 	field := fields[at]

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -129,7 +130,11 @@ func TestNameMapping_RejectsUnmappedOrAmbiguous(t *testing.T) {
 		"mapping describes a map": {withoutID("m", opt, 1), withoutID("x", opt, 0)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			requireUnsupported(t, ApplyNameMapping(schemaOf(1, elements...), mapping), RuleNoIDs)
+			want := RuleUnmapped
+			if slices.Contains([]string{"ambiguous name", "without an id", "negative id", "id beyond 32 bits"}, name) {
+				want = RuleNoIDs
+			}
+			requireUnsupported(t, ApplyNameMapping(schemaOf(1, elements...), mapping), want)
 		})
 	}
 
