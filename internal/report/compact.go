@@ -57,12 +57,7 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason = textfmt.Count(commits, "commit")
 	}
 
-	reason += countClause("; %s converted"+vectorsClause(s), s.DeletesConverted, "equality delete file")
-	reason += countClause("; %s removed", s.DeletesRemoved, "delete file")
-	if s.DeletesAdded > 0 {
-		reason += fmt.Sprintf(", %d written", s.DeletesAdded)
-	}
-	reason += countClause("; %s repaired", s.ManifestsRepaired, "malformed manifest") + roundLimitClause(s) + missing + postponedClause(s)
+	reason += effectClauses(s) + roundLimitClause(s) + missing + postponedClause(s)
 	if unfinished := len(s.Failed) + len(s.Skipped); unfinished > 0 {
 		reason += fmt.Sprintf("; %d skipped or failed", unfinished)
 	}
@@ -71,6 +66,16 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason += ": " + err.Error()
 	}
 	return reason
+}
+
+// effectClauses describes what a compaction has changed besides data files.
+func effectClauses(s result.Step) string {
+	clauses := countClause("; %s converted"+vectorsClause(s), s.DeletesConverted, "equality delete file")
+	clauses += countClause("; %s removed", s.DeletesRemoved, "delete file")
+	if s.DeletesAdded > 0 {
+		clauses += fmt.Sprintf(", %d written", s.DeletesAdded)
+	}
+	return clauses + countClause("; %s repaired", s.ManifestsRepaired, "malformed manifest")
 }
 
 // outputsClause describes the planned outputs. Only the rows show how many partitions of a new spec they belong to.

@@ -203,7 +203,7 @@ func impliesNoWork(s result.Step) bool {
 	}
 }
 
-// doneSummary describes a successful step. A compaction is described by its effect on data files.
+// doneSummary describes a successful step. A compaction is described by its effect on files.
 func doneSummary(s result.Step) string {
 	c := s.Rewritten
 	if c.FilesIn == 0 {
@@ -213,12 +213,11 @@ func doneSummary(s result.Step) string {
 	summary := fmt.Sprintf("rewrote %s (%s) into %s (%s)",
 		textfmt.Count(c.FilesIn, "file"), textfmt.Bytes(c.BytesIn), textfmt.Count(c.FilesOut, "file"), textfmt.Bytes(c.BytesOut))
 
-	// The reason adds information only if work remains, manifests were repaired or deletes were rewritten.
-	_, committedGroups := s.Committed()
-	if committedGroups < s.Groups || s.GroupsLeft > 0 || s.ManifestsRepaired > 0 || s.DeletesConverted+s.DeletesAdded > 0 {
-		summary += "; " + s.Reason
+	// The reason also counts the groups and commits, which matters only if work remains.
+	if _, committedGroups := s.Committed(); committedGroups < s.Groups || s.GroupsLeft > 0 {
+		return summary + "; " + s.Reason
 	}
-	return summary
+	return summary + effectClauses(s)
 }
 
 // writeDetails writes a step's plan, counters and IDs.

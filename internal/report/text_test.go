@@ -192,3 +192,11 @@ func TestTotal_PromisesNoFileCountForAMove(t *testing.T) {
 		require.Contains(t, total(result.Run{DryRun: true, Tables: []result.Table{{Steps: []result.Step{step}}}}), want)
 	}
 }
+
+func TestStepSummary_ReportsRemovedDeleteFiles(t *testing.T) {
+	s := result.Step{Status: outcome.Done, Rewritten: result.Change{FilesIn: 6, FilesOut: 1}}
+	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B)", stepSummary(s))
+
+	s.DeletesRemoved = 14
+	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B); 14 delete files removed", stepSummary(s))
+}
