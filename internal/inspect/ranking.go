@@ -79,9 +79,10 @@ func rankingColumns(tables []Health) []column {
 		number("LIVE", 5, textfmt.Bytes, func(h Health) int64 { return h.Storage.Live }),
 		number("RETAINED", 4, textfmt.Bytes, func(h Health) int64 { return h.Storage.Retained }),
 		number("RECLAIMABLE", 3, textfmt.Bytes, func(h Health) int64 { return h.Storage.Reclaimable }),
-		{dropOrder: 7, cells: cellsOf("DELETED", tables, func(h Health) string { return h.Deletes.percentage() })},
-		number("SNAPSHOTS", 8, humanize.Comma, func(h Health) int64 { return int64(h.Snapshots.Count) }),
-		number("MANIFESTS", 9, humanize.Comma, func(h Health) int64 { return int64(h.Manifests.Count) }),
+		{dropOrder: 7, cells: cellsOf("SCAN COST", tables, Health.ScanCostText)},
+		{dropOrder: 8, cells: cellsOf("DELETED", tables, func(h Health) string { return h.Deletes.percentage() })},
+		number("SNAPSHOTS", 9, humanize.Comma, func(h Health) int64 { return int64(h.Snapshots.Count) }),
+		number("MANIFESTS", 10, humanize.Comma, func(h Health) int64 { return int64(h.Manifests.Count) }),
 	}
 
 	// The user has asked for this column, so it always stays.
@@ -121,6 +122,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 		if o := h.Orphans; o != nil && o.Reason != "" && o.Limitation == "" {
 			paragraph("%s: the orphans are unknown: %s", h.Title(), o.Reason)
 		}
+	}
+	if slices.ContainsFunc(tables, func(h Health) bool { return h.ScanCost > 0 }) {
+		paragraph("Scan cost: an estimate, relative to a freshly written table; your engine may gain more or less")
 	}
 	paragraph("Storage: %s live, %s retained, %s reclaimable", textfmt.Bytes(t.Live), textfmt.Bytes(t.Retained), textfmt.Bytes(t.Reclaimable))
 	if partial := slices.DeleteFunc(ranked, func(h Health) bool { return h.Storage.Omitted == "" }); len(partial) > 0 {

@@ -56,7 +56,7 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	}
 
 	if h.ScanCost > 0 {
-		p.addLine("scan cost", "about %.1f times that of a freshly written table", h.ScanCost)
+		p.addLine("scan cost", "an estimated %.1f times that of a freshly written table", h.ScanCost)
 	}
 	c := h.Compaction
 	p.addLine("if compacted", "files: %s -> ~%s; %s rewritten", humanize.Comma(c.FilesBefore), c.After(), textfmt.Bytes(c.Bytes))
@@ -72,6 +72,14 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	}
 	p.addLine("integrity", "not checked; use compactor check")
 	return p.write(w, h.Title())
+}
+
+// ScanCostText formats ScanCost for an overview.
+func (h Health) ScanCostText() string {
+	if h.ScanCost == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("~%.1fx", h.ScanCost)
 }
 
 // After formats FilesAfter. A plus sign marks a lower bound.
@@ -243,7 +251,7 @@ func (h Health) writePartitions(p *textLayout) {
 		if partition.Name == "" || partition.SmallFiles == 0 && partition.ScanCost < 1.1 {
 			continue
 		}
-		p.addLine("  "+partition.Name, "%s, %s; %s small; scan cost %.1f",
+		p.addLine("  "+partition.Name, "%s, %s; %s small; estimated scan cost %.1f",
 			textfmt.Count(partition.Files, "file"), textfmt.Bytes(partition.Bytes), humanize.Comma(partition.SmallFiles), partition.ScanCost)
 	}
 }

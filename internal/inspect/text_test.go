@@ -83,7 +83,7 @@ func TestWriteRanking_OrderAndColumns(t *testing.T) {
 	t.Parallel()
 	idle := Health{Table: "ns." + strings.Repeat("long", 20), Storage: Storage{Live: 5 << 30, Reclaimable: 1 << 30}}
 	due := Health{
-		Table: "ns.due", Data: Data{Files: 120}, Compaction: CompactionEstimate{FilesAfter: 1, Bytes: 1 << 20, Benefit: 1.8},
+		Table: "ns.due", Data: Data{Files: 120}, ScanCost: 2.84, Compaction: CompactionEstimate{FilesAfter: 1, Bytes: 1 << 20, Benefit: 1.8},
 		Orphans: &Orphans{Files: 12}, Steps: []StepPrediction{{Step: "compact", Due: true}},
 	}
 	show := func(width int) []string {
@@ -93,16 +93,28 @@ func TestWriteRanking_OrderAndColumns(t *testing.T) {
 	}
 
 	all := show(0)
-	require.Equal(t, strings.Fields("TABLE FILES AFTER LIVE RETAINED RECLAIMABLE DELETED SNAPSHOTS MANIFESTS ORPHANS DUE"), strings.Fields(all[0]))
-	require.Equal(t, strings.Fields("ns.due 120 1 0 B 0 B 0 B 0.0 % 0 0 12 compact"), strings.Fields(all[1]))
+	require.Equal(t, strings.Fields("TABLE FILES AFTER LIVE RETAINED RECLAIMABLE SCAN COST DELETED SNAPSHOTS MANIFESTS ORPHANS DUE"), strings.Fields(all[0]))
+	require.Equal(t, strings.Fields("ns.due 120 1 0 B 0 B 0 B ~2.8x 0.0 % 0 0 12 compact"), strings.Fields(all[1]))
 	require.Equal(t, idle.Table, strings.Fields(all[2])[0])
 	require.Equal(t, []string{
+		"Scan cost: an estimate, relative to a freshly written table; your engine may gain more or less",
 		"Storage: 5.0 GiB live, 0 B retained, 1.0 GiB reclaimable", "Due: 1 of 3 tables; compaction would rewrite 1.0 MiB and leave about 1 of 120 data files",
 	}, all[5:])
 
 	require.Equal(t, strings.Fields("TABLE FILES LIVE RETAINED RECLAIMABLE ORPHANS DUE"), strings.Fields(show(80)[0]), "a long name takes no room")
 	require.Equal(t, idle.Table, show(80)[2])
 	require.Equal(t, strings.Fields("TABLE ORPHANS"), strings.Fields(show(30)[0]))
+}
+
+func TestWriteRanking_ShowsEachWaitOnce(t *testing.T) {
+	t.Parallel()
+	waiting := Health{Table: "ns.wap", Steps: []StepPrediction{{Step: "compact", Postponed: "drop the branch"}, {Step: "manifests", Postponed: "drop the branch"}}}
+	var b bytes.Buffer
+	require.NoError(t, WriteRanking(&b, []Health{waiting, {Table: "ns.idle"}}, TextOptions{}))
+
+	require.Contains(t, b.String(), "compact postponed, manifests postponed")
+	require.Equal(t, 1, strings.Count(b.String(), "ns.wap: postponed: drop the branch\n"))
+	require.Contains(t, b.String(), "Postponed: 1 table\n")
 }
 
 func TestNewPlots_ScalesTimeAndValues(t *testing.T) {
