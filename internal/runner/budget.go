@@ -92,13 +92,18 @@ func (b *Budget) CatalogOptions(settings catalog.Settings) catalog.Options {
 		Catalog:   settings,
 		UserAgent: "compactor/" + version.Get().Version,
 		Storage: store.Options{
-			MaxRequests:        int(min(parallel.Requests, cmp.Or(b.Memory, defaultMemory())/requestMemory)),
+			MaxRequests:        b.MaxRequests(),
 			RequestsPerSecond:  b.RequestsPerSecond,
 			BytesPerSecond:     b.BytesPerSecond,
 			ManifestCacheBytes: manifestMemory,
 			RetryThrottled:     true,
 		},
 	}
+}
+
+// MaxRequests returns how many object store requests the memory permits at a time.
+func (b *Budget) MaxRequests() int {
+	return int(min(parallel.Requests, cmp.Or(b.Memory, defaultMemory())/requestMemory))
 }
 
 // ReservedMemory returns the part of the budget that is unavailable to the rewriter.

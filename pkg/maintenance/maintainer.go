@@ -54,7 +54,8 @@ type Config struct {
 	// The remaining limits apply to each call.
 
 	// Memory is the budget in bytes, at least 256 MiB. The default is 75% of the container's or machine's memory,
-	// at most 4 GiB. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it.
+	// at most 4 GiB. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it. Below 512 MiB, it
+	// also lowers the limit on concurrent object store requests, for all Maintainers of the Catalog.
 	Memory int64
 	// ParallelTables is the number of tables that are maintained concurrently. The default is 1.
 	ParallelTables int
@@ -110,21 +111,16 @@ func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 		return nil, outcome.Usagef("Config.Realm is required, because the catalog has no warehouse or name: choose a lock key prefix that all writers use")
 	}
 
-	return (*Maintainer)(runner.NewTemplate(&runner.Runner{
-		Config:  cfg,
-		Catalog: cat.inner,
-		Claimer: claimer,
-		DryRun:  c.DryRun,
-		Log:     c.Log,
-		Budget: runner.Budget{
-			Memory:         c.Memory,
-			ParallelTables: c.ParallelTables,
-			ParallelGroups: c.ParallelGroups,
-			MaxDuration:    c.MaxDuration,
-			MaxDeletes:     c.MaxDeletes,
-			TempDir:        c.TempDir,
-		},
-	})), nil
+	budget := runner.Budget{
+		Memory:         c.Memory,
+		ParallelTables: c.ParallelTables,
+		ParallelGroups: c.ParallelGroups,
+		MaxDuration:    c.MaxDuration,
+		MaxDeletes:     c.MaxDeletes,
+		TempDir:        c.TempDir,
+	}
+	cat.inner.Store().LimitRequests(budget.MaxRequests())
+	return (*Maintainer)(runner.NewTemplate(&runner.Runner{Config: cfg, Catalog: cat.inner, Claimer: claimer, DryRun: c.DryRun, Log: c.Log, Budget: budget})), nil
 }
 
 func (m *Maintainer) newRun(options ...any) (*runner.Runner, error) {

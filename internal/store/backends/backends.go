@@ -51,6 +51,9 @@ func (s *Store) Close() error {
 	return nil
 }
 
+// LimitRequests lowers the limit on the requests in flight to n, which must be positive.
+func (s *Store) LimitRequests(n int) { s.pool.LimitRequests(n) }
+
 // ClearCache empties the cache of manifests.
 func (s *Store) ClearCache() {
 	if s.manifests != nil {

@@ -47,9 +47,8 @@ func laneOf(req *http.Request) lane {
 // slot covers a single attempt, and no response body leaves package remote. Requests for credentials
 // and signatures take no slot.
 type inFlightLimit struct {
-	ceiling int
-
 	mu         sync.Mutex
+	ceiling    int
 	limit      int
 	used       int
 	pressure   int
@@ -65,6 +64,14 @@ type slotRequest struct {
 
 func newInFlightLimit(ceiling int) *inFlightLimit {
 	return &inFlightLimit{ceiling: ceiling, limit: ceiling}
+}
+
+// lowerCeiling lowers the limit for good, unless it is that low already.
+func (l *inFlightLimit) lowerCeiling(ceiling int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ceiling = min(l.ceiling, ceiling)
+	l.limit = min(l.limit, ceiling)
 }
 
 // acquire waits for the given number of slots, or for all slots if there are fewer. The caller must

@@ -45,6 +45,16 @@ func TestInFlightLimit_FollowsThrottling(t *testing.T) {
 	require.Equal(t, 64, l.limit)
 }
 
+func TestInFlightLimit_StaysBelowALoweredCeiling(t *testing.T) {
+	l := newInFlightLimit(64)
+	l.lowerCeiling(32)
+	l.lowerCeiling(48)
+	for range 600 {
+		mustAcquire(t, l, 1)(http.StatusOK)
+	}
+	require.Equal(t, 32, l.limit)
+}
+
 func TestInFlightLimit_IgnoresOccasionalThrottling(t *testing.T) {
 	l := newInFlightLimit(64)
 	for range 100 {

@@ -79,6 +79,9 @@ func (p *Pool) HTTP(proxy *url.URL) *http.Client {
 // Limit returns a client that sends requests through next, within p's limits.
 func (p *Pool) Limit(next *http.Client) *Client { return &Client{pool: p, http: next} }
 
+// LimitRequests lowers Options.MaxRequests to n, which must be positive. It never raises the limit.
+func (p *Pool) LimitRequests(n int) { p.inFlight.lowerCeiling(n) }
+
 // CloseIdle closes the idle connections.
 func (p *Pool) CloseIdle() {
 	p.direct.CloseIdleConnections()
