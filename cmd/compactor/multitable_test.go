@@ -164,7 +164,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 	for i := range f.idents {
 		want[f.nameOf(i)] = 0
 	}
-	want[f.nameOf(missingTable)], want[f.nameOf(skippedTable)], want[f.nameOf(heldTable)] = 1, 3, 10
+	want[f.nameOf(missingTable)], want[f.nameOf(skippedTable)], want[f.nameOf(heldTable)] = 6, 3, 10
 	require.Equal(t, want, doc.exitCodes())
 
 	for i := range f.idents {
@@ -179,7 +179,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 
 	release()
 	r, doc = run()
-	require.Equal(t, 1, r.code, r.stderr)
+	require.Equal(t, 6, r.code, r.stderr)
 	want[f.nameOf(heldTable)] = 0
 	require.Equal(t, want, doc.exitCodes())
 	f.checkRows(heldTable, 1)
@@ -190,10 +190,10 @@ func testMultiTableRun(t *testing.T, tables int) {
 	require.NotContains(t, doc.exitCodes(), f.nameOf(missingTable))
 
 	textResult := f.compactor("run", "--config", f.config, "--parallel", "4", f.glob())
-	require.Equal(t, 1, textResult.code)
+	require.Equal(t, 6, textResult.code)
 	summary := textResult.stdout[strings.LastIndex(textResult.stdout, fmt.Sprintf("\n%d tables: ", tables)):]
 	require.Regexp(t, fmt.Sprintf(`^\n%d tables: %d with nothing to do, 1 skipped, 1 failed\n`, tables, tables-2), summary)
-	require.Regexp(t, `(?m)^  failed +`+f.nameOf(missingTable)+` \(exit code 1\): \S`, summary)
+	require.Regexp(t, `(?m)^  failed +`+f.nameOf(missingTable)+` \(exit code 6\): \S`, summary)
 	require.Regexp(t, `(?m)^  skipped +`+f.nameOf(skippedTable)+` \(exit code 3\): compact: `, summary)
 	require.Equal(t, 4, strings.Count(summary, "\n"), "the summary lists no other table: %s", summary)
 }

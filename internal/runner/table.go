@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/report"
@@ -63,7 +64,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			break
 		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
-			fail(r.explainReadLimit(err, out.Table, j))
+			fail(r.explainReadLimit(r.explainLostMetadata(ctx, ident, err), out.Table, j))
 			break
 		}
 		if tgt.Table == nil {
@@ -113,6 +114,18 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	}
 	stepTarget.endAttempt(ctx, state)
 	return out, errs
+}
+
+// explainLostMetadata turns a load error into ErrBroken, if the store confirms that the table's metadata file is missing or corrupt.
+func (r *Runner) explainLostMetadata(ctx context.Context, ident table.Identifier, loadErr error) error {
+	isOutage := errors.Is(loadErr, context.DeadlineExceeded) || store.IsStoreWideError(loadErr)
+	if isOutage || errors.Is(loadErr, store.ErrReadLimit) || !outcome.IsUnclassified(loadErr) {
+		return loadErr
+	}
+	if _, err := check.Unloadable(ctx, r.Catalog, ident, loadErr, check.Options{IgnoreCopies: true}); err != nil {
+		return loadErr
+	}
+	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("%w; the table is broken: run compactor check %s", loadErr, textfmt.ShellQuote(tablename.String(ident))))
 }
 
 // explainReadLimit restates a load error in terms of the whole run's memory, if the metadata is too large.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -221,4 +222,20 @@ func TestRun_OptionsEnableStepsUnlessTheTableOptsOut(t *testing.T) {
 		require.Equal(t, !enabled, report.Tables[0].Expire.Disabled)
 		require.True(t, report.Tables[0].Orphans.Disabled)
 	}
+}
+
+func TestRun_MissingMetadataFileIsBroken(t *testing.T) {
+	dir := newOrders(t, nil)
+	versions, err := filepath.Glob(dir + "/orders/metadata/*.metadata.json")
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(slices.Max(versions)))
+	m := newMaintainer(t, dir, maintenance.Config{})
+
+	_, err = m.Run(t.Context(), maintenance.Tables{All: true}, maintenance.RunOptions{})
+	require.ErrorIs(t, err, maintenance.ErrBroken)
+	require.ErrorContains(t, err, "run compactor check")
+
+	_, err = m.Run(t.Context(), maintenance.Tables{Names: []table.Identifier{{orders[0], "absent"}}}, maintenance.RunOptions{})
+	require.Error(t, err)
+	require.NotErrorIs(t, err, maintenance.ErrBroken, "a table that does not exist is not broken")
 }
