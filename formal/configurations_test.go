@@ -67,7 +67,8 @@ func addConfiguration(configs []configuration, line string) ([]configuration, er
 
 	c := configuration{Name: words[0], Model: settings[0], Switches: settings[1:]}
 	if len(words) == 2 {
-		if c.Tag = strings.Trim(words[1], "[]"); c.Tag != "extra" && c.Tag != "long" {
+		c.Tag = strings.Trim(words[1], "[]")
+		if c.Tag != "extra" && c.Tag != "long" {
 			return nil, fmt.Errorf("unknown tag %s", words[1])
 		}
 	}

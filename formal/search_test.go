@@ -171,7 +171,8 @@ func parseOutput(out string, m method, probe bool) (result searchResult) {
 func lastLine(s string) string {
 	const maxLen = 100
 	s = strings.TrimSpace(s)
-	if s = s[strings.LastIndexByte(s, '\n')+1:]; len(s) > maxLen {
+	s = s[strings.LastIndexByte(s, '\n')+1:]
+	if len(s) > maxLen {
 		return fmt.Sprintf("%s… (%d bytes)", s[:maxLen], len(s))
 	}
 	return s

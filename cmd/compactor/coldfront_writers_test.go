@@ -74,7 +74,8 @@ func (w *staleWorkload) write(t *testing.T, ids []int) {
 	for n := 1; w.remaining.Add(-1) >= 0; n++ {
 		id, value := ids[0], fmt.Sprint("update", n)
 		var statement tabletest.Statement
-		if ids = ids[1:]; n%5 == 0 {
+		ids = ids[1:]
+		if n%5 == 0 {
 			value = ""
 			statement = writer.Delete(t, w.load(), id)
 		} else {

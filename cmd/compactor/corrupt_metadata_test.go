@@ -126,7 +126,8 @@ func TestCorruptMetadata(t *testing.T) {
 	d := newCorruptionFixture(t)
 	n := 0
 	checkSampled := func(file string, corrupted []byte, desc string) {
-		if n++; n%corruptionStride == 0 {
+		n++
+		if n%corruptionStride == 0 {
 			d.checkCorruption(file, corrupted, file+": "+desc)
 		}
 	}

@@ -171,7 +171,8 @@ func TestDocLinks_SourcePaths(t *testing.T) {
 	wildcard := regexp.MustCompile(`\\\*|\b[A-Z]{4,}\b`)
 	for _, page := range slices.DeleteFunc(docPages(t), func(page string) bool { return page == "CHANGELOG.md" }) {
 		for _, path := range word.FindAllString(readPage(t, page), -1) {
-			if path = strings.Trim(path, "./:"); source.MatchString(path) && !strings.Contains(path, "://") {
+			path = strings.Trim(path, "./:")
+			if source.MatchString(path) && !strings.Contains(path, "://") {
 				pattern := regexp.MustCompile("/" + wildcard.ReplaceAllString(regexp.QuoteMeta(path), `[^/\n]*`) + "\n")
 				assert.True(t, pattern.MatchString(files.String()), "%s names %s, which does not exist", page, path)
 			}

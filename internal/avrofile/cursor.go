@@ -85,7 +85,8 @@ func (c *Cursor) Items() int {
 	}
 
 	n := c.Long()
-	if c.blockEnd = 0; n < 0 { // The size of the block follows.
+	c.blockEnd = 0
+	if n < 0 { // The size of the block follows.
 		size := c.length(c.Long())
 		n = -n
 		c.blockEnd = c.offset + size

@@ -68,7 +68,8 @@ func (c *VersionCache) Add(v Version) {
 // shrink keeps the newest versions that fit into the given bytes.
 func (c *VersionCache) shrink(bytes int) {
 	for i, v := range slices.Backward(c.versions) {
-		if bytes -= v.Bytes; bytes < 0 {
+		bytes -= v.Bytes
+		if bytes < 0 {
 			c.versions = slices.Delete(c.versions, 0, i+1)
 			return
 		}

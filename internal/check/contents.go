@@ -172,7 +172,8 @@ func checkContents(ctx context.Context, src *source, subject Finding, df iceberg
 		if len(failure) > 0 && failure[0].Kind != Corrupt {
 			return failure, true
 		}
-		if findings = checkPuffinFooter(footer, subject, df, report.Rows); statusOf(findings) == Broken {
+		findings = checkPuffinFooter(footer, subject, df, report.Rows)
+		if statusOf(findings) == Broken {
 			return findings, true
 		}
 	}

@@ -56,7 +56,8 @@ func LostMetadata(ctx context.Context, cat Entries, ident table.Identifier, loca
 	rep := &Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, Findings: []Finding{*lost}, canRepoint: true}
 	rep.findCopies(ctx, files, trash.At(files, strings.TrimSuffix(dir, "/metadata/")), o)
 	f := &rep.Findings[0]
-	if f.Fix = rep.fix(*f); f.IsRestorable() {
+	f.Fix = rep.fix(*f)
+	if f.IsRestorable() {
 		return rep, nil
 	}
 
@@ -174,7 +175,8 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 		case meta == nil:
 			continue
 		}
-		if tables[meta.TableUUID().String()] = true; len(tables) > 1 {
+		tables[meta.TableUUID().String()] = true
+		if len(tables) > 1 {
 			return nil, fmt.Errorf("%s has the metadata files of several tables", dir)
 		}
 

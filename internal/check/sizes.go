@@ -66,7 +66,8 @@ roots:
 	for _, root := range x.roots {
 		left := maxListedPerFile * wanted
 		for o, err := range x.files.List(ctx, root) {
-			if left--; err != nil || left < 0 || !x.add(newSizedFile(o.Path, o.Size)) {
+			left--
+			if err != nil || left < 0 || !x.add(newSizedFile(o.Path, o.Size)) {
 				continue roots
 			}
 		}

@@ -71,7 +71,8 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 	for _, m := range list.manifests {
 		path := m.FilePath()
 		if byPath[path] == nil {
-			if byPath[path] = w.previous[path]; byPath[path] == nil {
+			byPath[path] = w.previous[path]
+			if byPath[path] == nil {
 				byPath[path] = &manifestResult{ManifestFile: m}
 				fresh = append(fresh, byPath[path])
 			}

@@ -31,7 +31,8 @@ func (r *Report) Text(verbose bool) string {
 
 	kinds := map[Kind]int{}
 	for _, f := range r.Findings {
-		if kinds[f.Kind]++; verbose || kinds[f.Kind] <= findingsPerKind {
+		kinds[f.Kind]++
+		if verbose || kinds[f.Kind] <= findingsPerKind {
 			line(string(f.Severity), fmt.Sprintf("%s %s", f.FileType, f.File))
 			line("  problem", f.Message)
 			line("  affects", f.scope())

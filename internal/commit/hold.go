@@ -94,7 +94,8 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 		if err != nil {
 			h.log.Warn().Err(err).Msg("cannot tell whether a writer is waiting for the claim")
 		}
-		if contended = contended || err != nil; contended || isLast {
+		contended = contended || err != nil
+		if contended || isLast {
 			return contended
 		}
 

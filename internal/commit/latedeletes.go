@@ -74,7 +74,8 @@ func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 
 			// The last round queues after the deadline even if nobody waits, because this load may have been stale.
 			deadline := committedAt.Add(followPeriod(r.Table))
-			if mayFollow = queuedAt.Before(deadline); mayFollow {
+			mayFollow = queuedAt.Before(deadline)
+			if mayFollow {
 				r.hold.awaitWriter(deadline)
 			}
 			return nil, nil

@@ -106,7 +106,8 @@ func (inj *faultInjector) intercept(toStore bool) (before, after error) {
 		return nil, nil
 	}
 
-	if inj.calls++; inj.calls > inj.faultAt && (inj.kind == totalOutage || inj.kind == catalogOutage && !toStore) {
+	inj.calls++
+	if inj.calls > inj.faultAt && (inj.kind == totalOutage || inj.kind == catalogOutage && !toStore) {
 		return storetest.ErrInjected, nil
 	}
 	if inj.calls != inj.faultAt {

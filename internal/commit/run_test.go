@@ -49,7 +49,8 @@ type conflictingRewriter struct {
 }
 
 func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) { //nolint:revive // The interface has these parameters.
-	if b.failures--; b.failures < 0 {
+	b.failures--
+	if b.failures < 0 {
 		return b.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
 	}
 
@@ -81,7 +82,8 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		f.CreateWithFiles(6)
 		roundsStarted := 0
 		f.Commit.BeforeRound = func() error {
-			if roundsStarted++; roundsStarted > 1 {
+			roundsStarted++
+			if roundsStarted > 1 {
 				return errTimeLimit
 			}
 			return nil

@@ -241,7 +241,8 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 	}
 
 	// After a backoff, the version that resolved the conflict is likely stale.
-	if t.validOn = nil; t.committer.retries.attempts > immediateRetries {
+	t.validOn = nil
+	if t.committer.retries.attempts > immediateRetries {
 		t.base = nil
 	}
 	return nil
@@ -284,7 +285,8 @@ func (t *transaction) cleanUp(ctx context.Context) {
 	isCertain = isCertain && !t.keepsFiles
 	if isCertain && len(unused) > 0 {
 		err := gc.DeleteUncommitted(ctx, s.tbl, unused)
-		if isCertain = err == nil; !isCertain {
+		isCertain = err == nil
+		if !isCertain {
 			s.Log.Warn().Err(err).Msg("uncommitted files are left behind")
 		}
 	}

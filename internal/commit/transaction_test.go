@@ -32,7 +32,8 @@ import (
 func injectAppends(f *steptest.Fixture, commits int) {
 	n := 0
 	f.Catalog.BeforeCommit = func() {
-		if n++; n <= commits {
+		n++
+		if n <= commits {
 			tabletest.Append(f.T, f.Load(), fmt.Sprintf(`[{"id":%d,"s":"foreign"}]`, 900+n))
 		}
 	}
@@ -277,7 +278,8 @@ func TestConflict_WriteBeforeEveryCall(t *testing.T) {
 					if !armed {
 						return
 					}
-					if calls++; calls == n+1 {
+					calls++
+					if calls == n+1 {
 						armed = false
 						change = commitRandomChange(t, f.Load(), random)
 						want = tabletest.Rows(t, f.Load(), c.rows...)

@@ -96,7 +96,8 @@ func checkDSN(dsn DSN) error {
 // splitList returns the nonempty elements of a comma-separated list, without surrounding spaces.
 func splitList(raw string) (elements []string) {
 	for element := range strings.SplitSeq(raw, ",") {
-		if element = strings.TrimSpace(element); element != "" {
+		element = strings.TrimSpace(element)
+		if element != "" {
 			elements = append(elements, element)
 		}
 	}

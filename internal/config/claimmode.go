@@ -44,7 +44,8 @@ func (m *merger) resolveClaimMode() {
 		return
 	}
 
-	if c.claimSetting = m.findClaimSetting(); c.claimSetting == "" {
+	c.claimSetting = m.findClaimSetting()
+	if c.claimSetting == "" {
 		c.Claim.Mode = modeNone
 		c.claimUnconfigured = true
 		c.origins[keyClaimMode] = Origin{Name: "because mode auto found no claim settings"}

@@ -268,7 +268,8 @@ func (r *reader) readValue(mapping bool, label string, v *yaml.Node) (setting, b
 	case mapping && v.Kind == yaml.MappingNode:
 		s.props = Properties{}
 		r.forEachPair(v, label, func(name string, _, v *yaml.Node) {
-			if v = resolveAlias(v); v.Kind != yaml.ScalarNode {
+			v = resolveAlias(v)
+			if v.Kind != yaml.ScalarNode {
 				r.violations.add(label+"."+name, r.originOf(v, label), "must be a string")
 				return
 			}

@@ -57,7 +57,8 @@ func fieldOf(root any, name string) any {
 			}
 			v = v.Elem()
 		}
-		if v = v.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, part) }); !v.IsValid() {
+		v = v.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, part) })
+		if !v.IsValid() {
 			return nil
 		}
 	}

@@ -24,7 +24,8 @@ func warehouseRealm(warehouse string) string {
 		return path.Clean(warehouse)
 	}
 
-	switch scheme = strings.ToLower(scheme); scheme {
+	scheme = strings.ToLower(scheme)
+	switch scheme {
 	case "file":
 		return "file://" + path.Clean("/"+strings.TrimPrefix(rest, "/localhost/"))
 	case "s3a", "s3n":

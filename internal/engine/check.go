@@ -130,7 +130,8 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 	res.lostRows = make(map[string]bool)
 	needsAll := r.opts.Verify || hasEqualityDeletes(res.Group)
 	for _, f := range res.Group.Files {
-		if in += f.Data.Count(); f.Applied.Vector != nil && !needsAll {
+		in += f.Data.Count()
+		if f.Applied.Vector != nil && !needsAll {
 			deleted += f.Applied.Vector.File.Count()
 			res.lostRows[f.Data.FilePath()] = true
 		} else {
@@ -148,7 +149,8 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 		return nil, fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
 	}
 
-	if res.RowsIn, res.RowsDeleted, res.RowsOut = in, deleted, out; hasEqualityDeletes(res.Group) {
+	res.RowsIn, res.RowsDeleted, res.RowsOut = in, deleted, out
+	if hasEqualityDeletes(res.Group) {
 		res.dropped = rows
 	}
 	if !needsAll {

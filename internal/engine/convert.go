@@ -203,10 +203,12 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 	for i, f := range files {
 		// A deletion vector supersedes the existing deletes, whereas a position delete file adds to them.
 		path := f.Data.FilePath()
-		if rows[path] = deleted[path].Positions(); !w.vectors {
+		rows[path] = deleted[path].Positions()
+		if !w.vectors {
 			rows[path] = slices.DeleteFunc(rows[path], existing[path].Contains)
 		}
-		if count += cap(rows[path]); count < positionsPerWrite && i < len(files)-1 {
+		count += cap(rows[path])
+		if count < positionsPerWrite && i < len(files)-1 {
 			continue
 		}
 

@@ -93,7 +93,8 @@ func (e *fixture) withWrongChecksum(fields []arrow.Field, rows ...string) extern
 
 	pages := len(fields) * len(rows)
 	f.raw, err = rewritetest.EditMetadata(raw, func(h *spliceparquet.PageHeader) {
-		if pages--; pages == 0 {
+		pages--
+		if pages == 0 {
 			h.CRC = new(int32(1))
 		}
 	}, func(*spliceparquet.FileMetaData) {})

@@ -222,7 +222,8 @@ func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int,
 			continue
 		}
 		shard := shardOf(key)
-		if pending[shard] = append(pending[shard], key); len(pending[shard]) == keysPerInsert {
+		pending[shard] = append(pending[shard], key)
+		if len(pending[shard]) == keysPerInsert {
 			set.shards[shard].add(pending[shard], sequence)
 			pending[shard] = pending[shard][:0]
 		}

@@ -69,7 +69,8 @@ func editAvroFile(t *testing.T, path string, dropKeys []string, change func([]by
 			block, err = io.ReadAll(flate.NewReader(bytes.NewReader(block)))
 			require.NoError(t, err)
 		}
-		if block = change(block); deflated {
+		block = change(block)
+		if deflated {
 			var compressed bytes.Buffer
 			w, err := flate.NewWriter(&compressed, flate.DefaultCompression)
 			require.NoError(t, err)

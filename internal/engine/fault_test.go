@@ -196,7 +196,8 @@ type failingWriter struct {
 var errStorageFull = errors.New("storage is full")
 
 func (w failingWriter) Write(p []byte) (int, error) {
-	if *w.writesLeft--; *w.writesLeft < 0 {
+	*w.writesLeft--
+	if *w.writesLeft < 0 {
 		return 0, errStorageFull
 	}
 	return w.FileWriter.Write(p)

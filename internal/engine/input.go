@@ -171,7 +171,8 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 			_ = (<-next.result).close() // Reading has failed already.
 			return
 		}
-		if ahead = append(ahead, next.consumed); cost == 0 {
+		ahead = append(ahead, next.consumed)
+		if cost == 0 {
 			large = next.consumed
 		}
 	}
@@ -256,7 +257,8 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 		if err := checkFits(r.limits, rg.RowGroup); err != nil {
 			return err
 		}
-		if rg.cost = rg.LoadBytes(); r.memory.Acquire(ctx, rg.cost) != nil {
+		rg.cost = rg.LoadBytes()
+		if r.memory.Acquire(ctx, rg.cost) != nil {
 			return context.Cause(ctx)
 		}
 		// The runtime collects garbage only after an allocation has exceeded its limit, and the headroom is

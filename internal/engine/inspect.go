@@ -84,7 +84,8 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 		case len(skippedFiles[i]) > 0:
 			skipped = append(skipped, SkipReasons(skippedFiles[i], error.Error)...)
 			var worthwhile bool
-			if g, worthwhile = g.WithFiles(withoutSkipped(g.Files, skippedFiles[i])); !worthwhile {
+			g, worthwhile = g.WithFiles(withoutSkipped(g.Files, skippedFiles[i]))
+			if !worthwhile {
 				continue
 			}
 		}
@@ -135,7 +136,8 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 
 	problems := make([]error, len(files))
 	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f snapshot.File) error {
-		if problems[i] = in.inspect(ctx, f); datafile.IsUnusable(problems[i]) {
+		problems[i] = in.inspect(ctx, f)
+		if datafile.IsUnusable(problems[i]) {
 			return nil
 		}
 		return problems[i]

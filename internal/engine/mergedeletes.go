@@ -105,7 +105,8 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	if err == nil { // The merge dropped records for unknown paths.
 		err = unused.checkUnknownPaths(ctx, newFileSet(out.Merged))
 	}
-	if out.created = files.Created(); err != nil {
+	out.created = files.Created()
+	if err != nil {
 		_, removeErr := files.Remove(ctx, tbl, out.created)
 		return out, errors.Join(err, removeErr)
 	}
@@ -134,7 +135,8 @@ func (m *deleteMerger) mergeAll(ctx context.Context, merges planner.Merges, out 
 	skipped := make([]SkippedFile, len(merges.Partitions))
 	err := parallel.ForEach(ctx, merges.Concurrency(), merges.Partitions, func(ctx context.Context, i int, s *planner.PartitionDeletes) (err error) {
 		added[i], err = m.mergePartition(ctx, s)
-		if skipped[i] = (SkippedFile{File: findUnusableDelete(s, err), Err: err}); err != nil && skipped[i].File == nil {
+		skipped[i] = SkippedFile{File: findUnusableDelete(s, err), Err: err}
+		if err != nil && skipped[i].File == nil {
 			return fmt.Errorf("merge delete files, starting with %s: %w", s.Deletes[0].Path(), err)
 		}
 		return nil

@@ -285,7 +285,8 @@ func TestRewriteDeletes_DetectsMismatch(t *testing.T) {
 			for p, v := range rows {
 				changed[p] = v
 			}
-			if changed[path] = wrong; len(wrong) == 0 {
+			changed[path] = wrong
+			if len(wrong) == 0 {
 				delete(changed, path)
 			}
 			added, err := m.write(t.Context(), scopes[0], changed)

@@ -69,7 +69,8 @@ func (w *outputWriter) setPartition(ctx context.Context, values []any, rowsEnd i
 	w.sizer.rowsEnd = rowsEnd
 	next := make(map[int]any)
 	for _, field := range w.next.Spec.Fields() {
-		if next[field.FieldID] = nil; !planner.IsVoid(field) {
+		next[field.FieldID] = nil
+		if !planner.IsVoid(field) {
 			next[field.FieldID] = values[0]
 			values = values[1:]
 		}

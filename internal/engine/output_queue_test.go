@@ -54,12 +54,14 @@ func TestOutputQueue_ContinuesWhileARowGroupIsWritten(t *testing.T) {
 		started, chunks := 0, 0
 		farAhead := make(chan struct{})
 		start := func() {
-			if started++; started == 16 {
+			started++
+			if started == 16 {
 				close(farAhead)
 			}
 		}
 		faults := Faults{BeforeChunk: func([]string, *column.Output) {
-			if chunks++; chunks == 3 {
+			chunks++
+			if chunks == 3 {
 				assert.NoError(t, parallel.Await(ctx, farAhead))
 			}
 		}}
@@ -109,7 +111,8 @@ func TestOutputQueue_FailureLeavesNothingBehind(t *testing.T) {
 
 					calls := 0
 					fail := func() {
-						switch calls++; {
+						calls++
+						switch {
 						case calls != at:
 						case stage == "signal":
 							cancel(injected)

@@ -42,7 +42,8 @@ func (s *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 	}
 
 	// The bytes stay in memory until the last part is written. The reader must have room for the next input.
-	if s.pending.cost += rg.cost; s.pending.cost > s.memory.reader-s.memory.input {
+	s.pending.cost += rg.cost
+	if s.pending.cost > s.memory.reader-s.memory.input {
 		return s.flush(ctx, true)
 	}
 	return nil

@@ -64,7 +64,8 @@ func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 	}
 	for rg := range rowGroups {
 		s.pending.add(rg.RowGroup)
-		if s.pending.cost += rg.cost; !s.hasSortInput() {
+		s.pending.cost += rg.cost
+		if !s.hasSortInput() {
 			continue
 		}
 		if err := addPending(); err != nil {

@@ -36,7 +36,8 @@ func TestEqualityDeletes_ManyRowGroups(t *testing.T) {
 	var kept []string
 	for i := range 50_000 {
 		row := fmt.Sprintf(`{"x":%d}`, i)
-		if data.rows = append(data.rows, row); i%997 == 0 {
+		data.rows = append(data.rows, row)
+		if i%997 == 0 {
 			kept = append(kept, row)
 		} else {
 			deletes.rows = append(deletes.rows, row)

@@ -39,7 +39,8 @@ func withoutIDs(t *testing.T, raw []byte, names map[string]string) []byte {
 		footer.KeyValues = nil // The embedded Arrow schema also has the IDs.
 		for i := range footer.Schema {
 			e := &footer.Schema[i]
-			if e.FieldID = nil; names[e.Name] != "" {
+			e.FieldID = nil
+			if names[e.Name] != "" {
 				e.Name = names[e.Name]
 			}
 		}

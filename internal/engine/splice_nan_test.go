@@ -102,7 +102,8 @@ func TestNaNCounts_FromManifests(t *testing.T) {
 			t.Parallel()
 			e := newFixture(t, nanSchema(), *iceberg.UnpartitionedSpec, nil)
 			for i, f := range c.files {
-				if f.from = 1000 * i; f.rows == 0 {
+				f.from = 1000 * i
+				if f.rows == 0 {
 					f.rows = 6000
 				}
 				e.addNaNFile(f)

@@ -98,7 +98,8 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 			return err
 		}
 	}
-	if a.opts.Schema = a.tbl.Schema(); hasLineage(a.tbl, res.Group) {
+	a.opts.Schema = a.tbl.Schema()
+	if hasLineage(a.tbl, res.Group) {
 		a.opts.Schema = iceberg.SchemaWithRowLineage(a.opts.Schema)
 	}
 

@@ -166,7 +166,8 @@ func (d *deadFiles) interruptAtCopy(n int) {
 		if c.Op != storetest.Copy {
 			return nil
 		}
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			interrupt()
 		}
 		return ctx.Err()

@@ -121,7 +121,8 @@ func (s *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, abse
 		defer mu.Unlock()
 		if live && absent[h] {
 			delete(absent, h)
-			if lost.count++; lost.count <= maxConfirmedFiles {
+			lost.count++
+			if lost.count <= maxConfirmedFiles {
 				sample = append(sample, path)
 			}
 		}

@@ -32,7 +32,8 @@ func fitColumns(columns []column, terminal int) (_ []column, flexibleWidth int) 
 		left := terminal + 2
 		wanted := 0
 		for _, c := range columns {
-			if left -= 2; c.flexible {
+			left -= 2
+			if c.flexible {
 				wanted = c.width()
 			} else {
 				left -= c.width()

@@ -71,7 +71,8 @@ func sizesOf(ctx context.Context, tbl *table.Table, snapshots []*table.Snapshot)
 	// A writer adds to the totals of the parent, so one summary without totals makes later ones unreliable.
 	sizes := map[int64]*Size{}
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
-		if sizes[s.SnapshotID] = recordedSize(s); sizes[s.SnapshotID] == nil {
+		sizes[s.SnapshotID] = recordedSize(s)
+		if sizes[s.SnapshotID] == nil {
 			return measureSizes(ctx, tbl, snapshots)
 		}
 	}
@@ -149,7 +150,8 @@ func NewHistory(ctx context.Context, tbl *table.Table) (History, error) {
 	sizes, err := sizesOf(ctx, tbl, ours)
 	for _, s := range slices.Backward(ours) {
 		c := Commit{At: time.UnixMilli(s.TimestampMs).UTC(), Step: history.StepOf(s), SnapshotID: s.SnapshotID, RunID: s.Summary.Properties[history.KeyRunID]}
-		if c.After = sizes[s.SnapshotID]; c.After != nil {
+		c.After = sizes[s.SnapshotID]
+		if c.After != nil {
 			c.Before = sizeBefore(s, *c.After)
 		}
 		h.Commits = append(h.Commits, c)

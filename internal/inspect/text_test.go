@@ -133,7 +133,8 @@ type limitedWriter struct{ capacity int }
 var errFull = errors.New("full")
 
 func (w *limitedWriter) Write(p []byte) (int, error) {
-	if w.capacity -= len(p); w.capacity < 0 {
+	w.capacity -= len(p)
+	if w.capacity < 0 {
 		return 0, errFull
 	}
 	return len(p), nil

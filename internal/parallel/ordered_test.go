@@ -38,7 +38,8 @@ func TestInOrder_NoTurnFollowsAFailure(t *testing.T) {
 		if err := awaitTurn(); err != nil {
 			return err
 		}
-		if ended = append(ended, item); item == 1 {
+		ended = append(ended, item)
+		if item == 1 {
 			return failure
 		}
 		return nil

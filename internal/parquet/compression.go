@@ -122,7 +122,8 @@ func decodeHadoopLZ4(dst, src []byte) ([]byte, error) {
 	written, frameEnd := 0, 0
 	for len(src) >= 4 {
 		size := int(binary.BigEndian.Uint32(src))
-		if src = src[4:]; written == frameEnd {
+		src = src[4:]
+		if written == frameEnd {
 			frameEnd += size
 			continue
 		}

@@ -173,7 +173,8 @@ func appendDeltaBlock(dst []byte, deltas []int64) []byte {
 			all |= uint64(miniblock[i])
 		}
 		width := bits.Len64(all)
-		if dst[start+mini] = byte(width); width > 0 {
+		dst[start+mini] = byte(width)
+		if width > 0 {
 			end := len(dst)
 			dst = append(dst, make([]byte, miniblockValues*width/8)...)
 			bitpack.Pack(dst[end:], miniblock[:], uint(width))

@@ -83,7 +83,8 @@ func NewColumnIndex(desc ColumnDescriptor, pages []Summary, values []int) *Colum
 		low, high := []byte{}, []byte{}
 		if s.Min != nil {
 			var ok bool
-			if low, high, ok = truncateBounds(desc, s, truncatedBoundBytes); !ok {
+			low, high, ok = truncateBounds(desc, s, truncatedBoundBytes)
+			if !ok {
 				return nil
 			}
 			// Copy the bounds, so that the index does not retain the inputs until the file is

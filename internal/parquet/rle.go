@@ -75,7 +75,8 @@ func nextRun(b []byte, width uint, limit int) (r rleRun, rest []byte, err error)
 	}
 
 	groups := header >> 1 // Each group has eight values.
-	if r.n = limit; groups < uint64(limit+7)/8 {
+	r.n = limit
+	if groups < uint64(limit+7)/8 {
 		r.n = int(groups) * 8
 	}
 	// Some writers omit the padding of the last group.

@@ -160,7 +160,8 @@ func NextConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage) []snapshot.
 	rowsLeft := min(maxConversionRows, cmp.Or(p.Request.Options.Memory/conversionRowBytes, maxConversionRows))
 	files := NewConversion(tbl, p, c, nil).Files
 	for i, f := range files {
-		if rowsLeft -= f.Data.Count(); i == maxConversionFiles || i > 0 && rowsLeft < 0 {
+		rowsLeft -= f.Data.Count()
+		if i == maxConversionFiles || i > 0 && rowsLeft < 0 {
 			return files[:i]
 		}
 	}

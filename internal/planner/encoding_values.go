@@ -57,7 +57,8 @@ func encodePartition(values map[int]any) (map[int]valueRecord, error) {
 func decodePartition(records map[int]valueRecord) (map[int]any, error) {
 	out := make(map[int]any, len(records))
 	for id, r := range records {
-		if out[id] = r.value(); out[id] == nil && r.Type != "" {
+		out[id] = r.value()
+		if out[id] == nil && r.Type != "" {
 			return nil, fmt.Errorf("partition field %d: unsupported value of type %s", id, r.Type)
 		}
 	}

@@ -175,7 +175,8 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			separate = r.overlaps.addTo(g, others[g])
 		} else if len(g.Files) > 0 && !g.oldSpec {
 			scope := g.Files[0].Entry.Scope()
-			if g.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope]); len(g.Sorting.Keys) > 0 {
+			g.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope])
+			if len(g.Sorting.Keys) > 0 {
 				separate = r.followObservedOrder(g, partitions()[scope], others[g])
 			}
 		}

@@ -22,7 +22,8 @@ func MinMemory(g Group) int64 {
 	const maxBytes = 1 << 50 // Manifests can claim anything.
 	var largest, bitmaps int64
 	for _, f := range g.Files {
-		if largest = max(largest, LargestRowGroup(f.Data)); len(f.Applied.Entries()) > 0 {
+		largest = max(largest, LargestRowGroup(f.Data))
+		if len(f.Applied.Entries()) > 0 {
 			bitmaps = min(bitmaps+f.Data.Count()/8, maxBytes)
 		}
 	}

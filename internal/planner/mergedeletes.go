@@ -220,7 +220,8 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 
 	wide := *all
 	narrow := PartitionDeletes{Spec: all.Spec, FileScoped: true}
-	if wide.Deletes = mergeableDeletes(byFile[""]); len(wide.Deletes) > 1 {
+	wide.Deletes = mergeableDeletes(byFile[""])
+	if len(wide.Deletes) > 1 {
 		out = append(out, &wide)
 	}
 

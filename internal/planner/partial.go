@@ -81,7 +81,8 @@ func (p *Plan) hasUnplannedDeletes() bool {
 	counts := make(map[string]int)
 	equalityFiles := 0
 	for _, d := range p.Snapshot.UnplannedDeletes() {
-		if counts[d.Scope()]++; counts[d.Scope()] >= maxUnplannedDeletes || p.Request.Options.DeleteFileThreshold > 0 {
+		counts[d.Scope()]++
+		if counts[d.Scope()] >= maxUnplannedDeletes || p.Request.Options.DeleteFileThreshold > 0 {
 			return true
 		}
 		equalityFiles += boolToInt(d.File.ContentType() == iceberg.EntryContentEqDeletes)

@@ -70,7 +70,8 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 func (r *grouper) hasTwoSmallFiles() bool {
 	small := make(map[string]int)
 	for _, e := range r.plan.Snapshot.Data {
-		if small[e.Scope()] += boolToInt(r.plan.IsSmall(entrySize(e))); small[e.Scope()] == 2 {
+		small[e.Scope()] += boolToInt(r.plan.IsSmall(entrySize(e)))
+		if small[e.Scope()] == 2 {
 			return true
 		}
 	}

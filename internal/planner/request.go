@@ -57,7 +57,8 @@ func (r Request) Reapply(tbl *table.Table) Request {
 	r.Sorting = sortorder.Sorting{}
 	r.Where = nil
 	r.sortKeySkip = false
-	if r.SkipReason = support.UnwritableReason(tbl); r.SkipReason == "" {
+	r.SkipReason = support.UnwritableReason(tbl)
+	if r.SkipReason == "" {
 		r.Sorting, r.SkipReason = sortorder.Resolve(tbl, r.Options.Order())
 		r.sortKeySkip = r.SkipReason != "" && tbl.Properties()[property.ColdFrontSortKey] != ""
 	}

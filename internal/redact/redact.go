@@ -72,7 +72,8 @@ func Error(err error, addresses ...string) error {
 	for _, address := range addresses {
 		message = strings.ReplaceAll(message, address, Address(address))
 	}
-	if message = String(message); message == err.Error() {
+	message = String(message)
+	if message == err.Error() {
 		return err
 	}
 	return &redactedError{message: message, cause: err}

@@ -78,7 +78,8 @@ func (t *Totals) addPlanned(s Step) {
 		t.Repartitions = t.Repartitions || p.Total.Repartitions
 	}
 	if e := s.Expire; e != nil {
-		if t.SnapshotsExpired += len(e.Snapshots); e.Files.LeftCode == 0 {
+		t.SnapshotsExpired += len(e.Snapshots)
+		if e.Files.LeftCode == 0 {
 			t.addDead(e.Files.Planned, e.Files.PlannedBytes, e.Files.Trash)
 		}
 	}

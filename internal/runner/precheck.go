@@ -89,7 +89,8 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 		}
 
 		// Planning an unfinished table may be what has killed the last run.
-		if run.last = tgt.hint.Attempt; run.last.State == finished && j.isLocal() {
+		run.last = tgt.hint.Attempt
+		if run.last.State == finished && j.isLocal() {
 			run.report, run.idle = tgt.precheckIdle(ctx, j, memory)
 		}
 		if run.idle {

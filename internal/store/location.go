@@ -45,7 +45,8 @@ func SplitLocation(location string) (root, key string) {
 	}
 
 	authority, key, _ := strings.Cut(rest, "/")
-	switch scheme = strings.ToLower(scheme); scheme {
+	scheme = strings.ToLower(scheme)
+	switch scheme {
 	case "s3", "s3a", "s3n":
 		scheme = "s3"
 	case "file":

@@ -101,7 +101,8 @@ func (p *purge) scan(ctx context.Context) error {
 			continue
 		}
 
-		if p.due = append(p.due, dueObject{o, len(files)}); len(p.due) == purgeBatchSize {
+		p.due = append(p.due, dueObject{o, len(files)})
+		if len(p.due) == purgeBatchSize {
 			if err := p.flush(ctx); err != nil || p.opts.Budget.IsExhausted() {
 				return err
 			}

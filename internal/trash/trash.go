@@ -110,7 +110,8 @@ func (t *Trash) ChunkLen(n int, size func(i int) int64) int {
 		if t.keepsVersion(size(i)) {
 			continue
 		}
-		if bytes += max(size(i), 0); bytes > maxChunkBytes {
+		bytes += max(size(i), 0)
+		if bytes > maxChunkBytes {
 			return max(i, 1)
 		}
 	}
@@ -215,7 +216,8 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	if err == nil {
 		err = storage.Remove(probe)
 	}
-	if t.isProbed = err == nil; !t.isProbed {
+	t.isProbed = err == nil
+	if !t.isProbed {
 		t.discard(ctx, []string{probe})
 	}
 	return err

@@ -64,7 +64,8 @@ func (h *fakeCatalog) compareAndSwap(ctx context.Context, c commit, latency time
 		return -1, nil
 	}
 
-	if h.sent = append(h.sent, &c); h.version == c.Parent {
+	h.sent = append(h.sent, &c)
+	if h.version == c.Parent {
 		h.version++
 		h.commits = append(h.commits, &c)
 	} else {

@@ -47,7 +47,8 @@ func TestAcquire_WaitsForFormerPrimary(t *testing.T) {
 			defer proxy.Resume()
 			promoted.Exec(t, "SELECT pg_promote()")
 
-			if cfg.DSN = promoted.DSN; !c.privileged {
+			cfg.DSN = promoted.DSN
+			if !c.privileged {
 				cfg.DSN = withParam(t, withParam(t, cfg.DSN, "user", "writer"), "password", "secret")
 			}
 			next := open(t, cfg)

@@ -88,7 +88,8 @@ func (b *backend) Connect(ctx context.Context, storage *backends.Store) error {
 	if err != nil {
 		return fmt.Errorf("load Glue credentials: %w", err)
 	}
-	if cfg.Region = cmp.Or(props[iceglue.Region], b.settings.SigningRegion, cfg.Region); cfg.Region == "" {
+	cfg.Region = cmp.Or(props[iceglue.Region], b.settings.SigningRegion, cfg.Region)
+	if cfg.Region == "" {
 		return errors.New("no region is set: set catalog.signing_region or AWS_REGION")
 	}
 	if key := props[iceglue.AccessKeyID]; key != "" {

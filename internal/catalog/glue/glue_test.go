@@ -162,7 +162,8 @@ func TestGlue_RetriesReads(t *testing.T) {
 	created := catalogtest.Load(t, source, catalogtest.CreateTable(t, source, "n", "t"))
 	fake, failures := &fakeGlue{metadata: created.MetadataLocation()}, 2
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if failures--; failures >= 0 {
+		failures--
+		if failures >= 0 {
 			glueFault(500, "InternalServiceException")(w)
 			return
 		}

@@ -382,7 +382,8 @@ func TestOpenHive_ErrorsNameTheFix(t *testing.T) {
 	}
 	silentSASL := serveThrift(t, func(conn net.Conn) {
 		start := make([]byte, 6)
-		if _, _ = io.ReadFull(conn, start); start[0] == 1 {
+		_, _ = io.ReadFull(conn, start)
+		if start[0] == 1 {
 			_, _ = io.WriteString(conn, "\x03\x00\x00\x00\x1cUnsupported mechanism type ?")
 		}
 	})

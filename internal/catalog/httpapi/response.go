@@ -59,7 +59,8 @@ type boundedBody struct {
 
 func (b *boundedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.read += int64(n); b.read > maxResponseBytes {
+	b.read += int64(n)
+	if b.read > maxResponseBytes {
 		return 0, ErrResponseTooLarge
 	}
 	return n, err //nolint:wrapcheck // A wrapper passes errors through.

@@ -153,7 +153,8 @@ func (x *Index) list(ctx context.Context, cat Catalog, namespace table.Identifie
 			} else if ctx.Err() == nil {
 				x.listErrs = append(x.listErrs, err)
 			}
-			if names++; names%namesPerPage == 0 {
+			names++
+			if names%namesPerPage == 0 {
 				requests++
 			}
 			if requests > limit {

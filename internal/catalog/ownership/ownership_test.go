@@ -139,7 +139,8 @@ func TestOwnership_WaitsForCommitInFlight(t *testing.T) {
 	// The writer has stored its metadata file, and updates the catalog after several reloads.
 	loads := 0
 	f.Catalog.BeforeLoad = func() {
-		if loads++; loads == 5 {
+		loads++
+		if loads == 5 {
 			f.PointEntry(f.Ident, written.MetadataLocation())
 		}
 	}

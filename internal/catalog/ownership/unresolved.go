@@ -102,7 +102,8 @@ func (o *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadata
 		if err != nil {
 			return false, err
 		}
-		if hasMoved = current.MetadataLocation() != tbl.MetadataLocation(); hasMoved || time.Now().After(deadline) {
+		hasMoved = current.MetadataLocation() != tbl.MetadataLocation()
+		if hasMoved || time.Now().After(deadline) {
 			return hasMoved, nil
 		}
 	}

@@ -33,7 +33,8 @@ func (b *backend) locate(ctx context.Context, ident table.Identifier) (location 
 	if err == nil {
 		return tbl.MetadataLocation(), true, nil
 	}
-	if location = metadataFileInError.FindString(err.Error()); location == "" {
+	location = metadataFileInError.FindString(err.Error())
+	if location == "" {
 		return "", false, err
 	}
 	return location, false, nil

@@ -157,7 +157,8 @@ func truncateStrings(lower, upper []byte, length int) (_, _ []byte) {
 	prefix := func(s []byte) []byte {
 		characters := 0
 		for i := range string(s) {
-			if characters++; length > 0 && characters > length {
+			characters++
+			if length > 0 && characters > length {
 				return s[:i]
 			}
 		}
@@ -174,7 +175,8 @@ func truncateBinary(lower, upper []byte, length int) (_, _ []byte) {
 	if length == 0 {
 		return lower, upper
 	}
-	if lower = lower[:min(len(lower), length)]; len(upper) <= length {
+	lower = lower[:min(len(lower), length)]
+	if len(upper) <= length {
 		return lower, upper
 	}
 

@@ -72,7 +72,8 @@ func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (fi
 		return nil, false, fmt.Errorf("find end of file: %w", err)
 	}
 
-	if isWhole = size <= wholeBytes; isWhole {
+	isWhole = size <= wholeBytes
+	if isWhole {
 		raw := make([]byte, size)
 		if _, err := io.ReadFull(in, raw); err != nil {
 			return nil, false, fmt.Errorf("read file: %w", err)
@@ -85,7 +86,8 @@ func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (fi
 		return nil, false, err
 	}
 
-	if file.Path = df.FilePath(); file.Footer.NumRows != df.Count() {
+	file.Path = df.FilePath()
+	if file.Footer.NumRows != df.Count() {
 		return nil, false, &parquet.UnsupportedError{Rule: ruleRowCount, Detail: fmt.Sprintf("%d, not %d", file.Footer.NumRows, df.Count())}
 	}
 	return file, isWhole, nil

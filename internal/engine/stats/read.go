@@ -112,7 +112,8 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 	c := &sketchCollector{fields: fields, reader: datafile.NewReader(tbl, storage, iceberg.NewSchema(tbl.Schema().ID, fields...))}
 	c.reader.Options.MaxInputPageBytes = min(parquet.MaxPageBytes, o.Memory/2)
 	var ok bool
-	if c.storage, ok = storage.(tailStorage); !ok {
+	c.storage, ok = storage.(tailStorage)
+	if !ok {
 		return nil, ReadStats{}, errors.New("open table storage: the FileIO does not implement OpenTail")
 	}
 
@@ -199,7 +200,8 @@ func (c *sketchCollector) count(in icebergio.File, df iceberg.DataFile) error {
 
 		var serialized []byte
 		decoded, err := file.Values(i, c.reader.Options, func(plain []byte) {
-			if serialized = col.AppendSerialized(serialized[:0], plain); len(serialized) > 0 {
+			serialized = col.AppendSerialized(serialized[:0], plain)
+			if len(serialized) > 0 {
 				_ = sketch.UpdateBytes(serialized) // An error only means that the sketch did not retain the value.
 			}
 		})

@@ -39,7 +39,8 @@ func (b Branches) NeedsCompleteHistory(meta table.Metadata, expiring map[int64]b
 // restored writer follows parent IDs from the head. If it reaches a gap first, it commits its last
 // batch again.
 func (b Branches) Required(expiring map[int64]bool, maxAge time.Duration, now time.Time) (retained map[int64]bool, writers []result.RetainedStream) {
-	if maxAge = cmp.Or(maxAge, DefaultMaxAge); maxAge < 0 {
+	maxAge = cmp.Or(maxAge, DefaultMaxAge)
+	if maxAge < 0 {
 		return nil, nil
 	}
 

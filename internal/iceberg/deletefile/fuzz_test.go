@@ -81,7 +81,8 @@ func FuzzVectors(f *testing.F) {
 
 		// A wrong checksum would keep nearly all inputs from the decoder.
 		const lengthBytes, checksumBytes = 4, 4
-		if raw = bytes.Clone(raw); offset >= 0 && size >= lengthBytes+checksumBytes && size <= int64(len(raw))-offset {
+		raw = bytes.Clone(raw)
+		if offset >= 0 && size >= lengthBytes+checksumBytes && size <= int64(len(raw))-offset {
 			end := offset + size - checksumBytes
 			binary.BigEndian.PutUint32(raw[end:], crc32.ChecksumIEEE(raw[offset+lengthBytes:end]))
 		}

@@ -289,7 +289,8 @@ func (b *binder) operands(c comparison, t iceberg.Type) (values []operand, null 
 		if v.Null && c.Value == nil && c.In == nil {
 			return nil, false, fmt.Errorf("character %d: NULL is not allowed with BETWEEN or LIKE", v.Pos.Column)
 		}
-		if null = null || v.Null; v.Null {
+		null = null || v.Null
+		if v.Null {
 			continue
 		}
 		o, err := b.operand(v, t)

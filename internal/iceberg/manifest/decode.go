@@ -147,7 +147,8 @@ func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
 	file.content = iceberg.ManifestEntryContent(d.content)
 	file.specID = d.manifest.PartitionSpecID()
 	file.origin = d.origin
-	if file.complete = d.reader.AllFields; !file.complete {
+	file.complete = d.reader.AllFields
+	if !file.complete {
 		d.metrics[columnSizes] = nil
 	}
 	if file.complete || d.reader.Bounds {

@@ -38,7 +38,8 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 	var recorded Upsert
 	hasPrimaryKey := HasPrimaryKey(r.meta)
 	for s := range history.Ancestry(r.meta, r.meta.CurrentSnapshot()) {
-		if oldest = s; s.TimestampMs < sinceMs && len(commits) > 0 || len(commits) == limit {
+		oldest = s
+		if s.TimestampMs < sinceMs && len(commits) > 0 || len(commits) == limit {
 			break
 		}
 		summary := history.Summary(s).Properties

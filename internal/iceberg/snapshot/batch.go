@@ -154,7 +154,8 @@ func (b *batch) selectAll(ctx context.Context, sequence int64, manifests []icebe
 
 	selections := make([]*selection, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(_ context.Context, i int, m iceberg.ManifestFile) (err error) {
-		if selections[i] = b.selections[cacheKey(m)]; selections[i] == nil {
+		selections[i] = b.selections[cacheKey(m)]
+		if selections[i] == nil {
 			selections[i], err = b.selectFrom(m, sequence)
 		}
 		return err

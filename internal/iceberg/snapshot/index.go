@@ -140,7 +140,8 @@ func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reade
 			x.describeData(tbl, e, df)
 		}
 		indexed.totals.count(e.File, x.options.SmallBytes)
-		if pending = append(pending, indexedEntry{entry: e}); len(pending) < blockEntries {
+		pending = append(pending, indexedEntry{entry: e})
+		if len(pending) < blockEntries {
 			return nil
 		}
 		return flush()

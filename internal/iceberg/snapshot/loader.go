@@ -129,7 +129,8 @@ func (l *Loader) loadBatch(ctx context.Context, tbl *table.Table, reader manifes
 			outside.addToPartition(position, sequence)
 		}
 		for _, e := range s.entries {
-			if entries = append(entries, e.entry); e.kind != kindData {
+			entries = append(entries, e.entry)
+			if e.kind != kindData {
 				deletes = append(deletes, e)
 			}
 		}

@@ -123,7 +123,8 @@ func (s *spillFile) headers(blocks ...*block) iter.Seq2[*header, error] {
 
 			h := header{body: extent{offset: b.bodies.offset}}
 			for rest := *buffer; len(rest) > 0; {
-				if rest = h.advance(rest); !yield(&h, nil) {
+				rest = h.advance(rest)
+				if !yield(&h, nil) {
 					return
 				}
 			}

@@ -162,7 +162,8 @@ func (s *Survey) nextBatch() (*batch, error) {
 	b.partitions.add(part.position)
 	b.sliced = true
 	taken, err := s.assign(b, s.sliced, size)
-	if s.sliced += taken; s.sliced == part.entries {
+	s.sliced += taken
+	if s.sliced == part.entries {
 		s.pending = s.pending[1:]
 		s.sliced = 0
 	}

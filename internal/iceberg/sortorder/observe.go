@@ -79,7 +79,8 @@ func (s Sample) judge(c int) (preference int, overlap float64) {
 		return unordered, 1
 	}
 
-	switch overlap = overlapping / all; {
+	overlap = overlapping / all
+	switch {
 	case overlap > maxOverlappingKeys || overlap > maxOverlapping && !s.IsKey[c]:
 		return unordered, overlap
 	case overlap > maxOverlapping:

@@ -62,7 +62,8 @@ func (e Entry) sumRows(first int64, hashes []uint64, isOrdered bool) Checksum {
 func multiplyAdd(a, b, c uint64) uint64 {
 	high, low := bits.Mul64(a, b)
 	n := (high<<3 | low>>61) + low&orderPrime + c
-	if n = n>>61 + n&orderPrime; n >= orderPrime {
+	n = n>>61 + n&orderPrime
+	if n >= orderPrime {
 		n -= orderPrime
 	}
 	return n

@@ -27,7 +27,8 @@ func (c *cursor) advance() error {
 	if c.page == nil {
 		return corruptf("the columns have different lengths")
 	}
-	if c.entry++; c.def == c.reader.leaf.def {
+	c.entry++
+	if c.def == c.reader.leaf.def {
 		c.present++
 	}
 	return c.settle()

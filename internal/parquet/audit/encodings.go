@@ -111,7 +111,8 @@ func (d *valueDecoder) decodeDeltaIntegers(src []byte) (err error) {
 	if d.lengths, _, err = decodeDelta(d.lengths, src, v.count); err != nil {
 		return err
 	}
-	if v.data = unsafecast.Slice[byte](d.lengths); v.width == 4 {
+	v.data = unsafecast.Slice[byte](d.lengths)
+	if v.width == 4 {
 		d.buffer = d.buffer[:0]
 		for _, number := range d.lengths {
 			d.buffer = binary.LittleEndian.AppendUint32(d.buffer, uint32(number))

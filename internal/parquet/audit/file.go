@@ -84,7 +84,8 @@ func Open(src io.ReaderAt, size int64, o Options) (_ *File, err error) {
 		if g.Rows > 0 {
 			f.firstRows = append(f.firstRows, rows)
 		}
-		if rows += g.Rows; g.Rows < 0 || rows < 0 {
+		rows += g.Rows
+		if g.Rows < 0 || rows < 0 {
 			return nil, corruptf("row group %d has the invalid row count %d", i, g.Rows)
 		}
 	}
@@ -202,7 +203,8 @@ func (g *rowGroup) prefetchRuns(leaves []*node) (runs [][]*node) {
 	var size int64
 	for i, leaf := range leaves {
 		chunk := g.Columns[leaf.leaf].Meta.Size
-		if size += chunk; i == 0 || size > maxPrefetchBytes {
+		size += chunk
+		if i == 0 || size > maxPrefetchBytes {
 			runs = append(runs, nil)
 			size = chunk
 		}

@@ -174,7 +174,8 @@ func (c *columnHasher) hashValues(p *page) {
 	if p.isIndexed && c.dictionary == p.values {
 		return
 	}
-	if c.dictionary = nil; p.isIndexed {
+	c.dictionary = nil
+	if p.isIndexed {
 		c.dictionary = p.values
 	}
 
@@ -185,7 +186,8 @@ func (c *columnHasher) hashValues(p *page) {
 		for i := range c.hashes {
 			// A dictionary can have unused entries, so an inexact value is not an error. It matches no other.
 			number, isExact := leaf.rescale(v, i, unitOf(c.field.Type))
-			if c.hashes[i] = c.hashNumber(number); !isExact {
+			c.hashes[i] = c.hashNumber(number)
+			if !isExact {
 				c.hashes[i] = c.hashBytes(v.plain(i))
 			}
 		}

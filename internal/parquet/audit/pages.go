@@ -301,15 +301,18 @@ func (r *chunkReader) decode(p *page) (err error) {
 	if p.def, err = decodeAndCheckLevels(p.def, def, r.leaf.def, p.entries()); err != nil {
 		return fmt.Errorf("definition levels: %w", err)
 	}
-	if p.present = p.entries(); r.leaf.def > 0 {
+	p.present = p.entries()
+	if r.leaf.def > 0 {
 		p.present = bytes.Count(p.def, []byte{r.leaf.def})
 	}
 
-	if p.isIndexed = p.present > 0 && isDictionaryEncoding(p.encoding()); !p.isIndexed {
+	p.isIndexed = p.present > 0 && isDictionaryEncoding(p.encoding())
+	if !p.isIndexed {
 		p.values, err = r.pageValues.decode(p.encoding(), encoded, p.present)
 		return err
 	}
-	if p.values = r.dictionary; p.values == nil {
+	p.values = r.dictionary
+	if p.values == nil {
 		return corruptf("dictionary-encoded page without a dictionary page")
 	}
 	if p.indices, err = decodeIndices(p.indices, encoded, p.present); err != nil {

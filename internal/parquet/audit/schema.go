@@ -62,7 +62,8 @@ func (f *File) addChildren(parent *node, elements []element, depth int) (_ []ele
 		} else if elements, err = f.addChildren(n, elements, depth+1); err != nil {
 			return nil, err
 		}
-		if n.leaves = len(f.leaves) - n.leaf; n.leaves == 0 {
+		n.leaves = len(f.leaves) - n.leaf
+		if n.leaves == 0 {
 			return nil, corruptf("group %s has no columns", n.path)
 		}
 		parent.children = append(parent.children, n)

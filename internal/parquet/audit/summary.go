@@ -81,7 +81,8 @@ func (z *summarizer) findUsed(p *page) {
 	uses := z.uses
 	used := z.used[:0]
 	for _, i := range p.indices {
-		if uses[i]++; uses[i] == 1 {
+		uses[i]++
+		if uses[i] == 1 {
 			used = append(used, i)
 		}
 	}

@@ -75,7 +75,8 @@ func (r *variantReader) readGroup(group *node) (hash uint64, isPresent bool, err
 	var untyped variantHash
 	if encoded != nil {
 		var raw []byte
-		if raw, isPresent = r.cursor(encoded).value(); isPresent {
+		raw, isPresent = r.cursor(encoded).value()
+		if isPresent {
 			untyped = hashEncodedVariant(r.metadata, raw)
 		}
 		if err := r.skip(encoded); err != nil {
@@ -110,7 +111,8 @@ func (r *variantReader) readArray(list *node) (uint64, error) {
 	}
 	for {
 		element, _, err := r.readGroup(list.listElement())
-		if hash = appendElementHash(hash, element); err != nil || entries.rep < repeated.rep {
+		hash = appendElementHash(hash, element)
+		if err != nil || entries.rep < repeated.rep {
 			return hash, err
 		}
 	}
@@ -240,7 +242,8 @@ type variantParser struct {
 }
 
 func (p *variantParser) parse(value []byte, depth int) variantHash {
-	if p.budget--; p.budget < 0 || depth > maxVariantDepth {
+	p.budget--
+	if p.budget < 0 || depth > maxVariantDepth {
 		panic("the variant is too complex")
 	}
 

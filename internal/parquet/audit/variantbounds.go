@@ -55,7 +55,8 @@ func parseVariantBounds(raw []byte) (bounds map[string]variantPrimitive) {
 	bounds = make(map[string]variantPrimitive)
 	unnamed := end // Names that overlap could take far more memory than the metadata.
 	p.forEachField(slices.Clip(raw[end:]), func(name, value []byte) {
-		if unnamed -= len(name); unnamed >= 0 && variant.BasicType(value[0]&3) < variant.BasicObject {
+		unnamed -= len(name)
+		if unnamed >= 0 && variant.BasicType(value[0]&3) < variant.BasicObject {
 			bounds[string(name)] = parsePrimitive(value)
 		}
 	})

@@ -15,7 +15,8 @@ type Box struct {
 
 // Union extends b to cover o.
 func (b *Box) Union(o Box) {
-	if b.Unknown = b.Unknown || o.Unknown; o.HasPoints {
+	b.Unknown = b.Unknown || o.Unknown
+	if o.HasPoints {
 		b.addPoint(o.MinX, o.MinY)
 		b.addPoint(o.MaxX, o.MaxY)
 	}
@@ -62,7 +63,8 @@ func (b *Box) addGeometry(wkb []byte) {
 
 	// The members of a collection simply follow its header.
 	for len(wkb) > 0 && !b.Unknown {
-		if order = binary.BigEndian; take(1)[0] == 1 {
+		order = binary.BigEndian
+		if take(1)[0] == 1 {
 			order = binary.LittleEndian
 		}
 		code := count()

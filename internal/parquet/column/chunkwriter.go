@@ -256,7 +256,8 @@ func (w *chunkWriter) encodings() (list []parquet.Encoding, stats []parquet.Page
 	for _, kind := range []parquet.PageType{parquet.DictionaryPage, parquet.DataPage, parquet.DataPageV2} {
 		for e := parquet.Plain; e <= parquet.ByteStreamSplit; e++ {
 			used := parquet.PageEncodingStats{Type: kind, Encoding: e}
-			if used.Count = w.pageCounts[used]; used.Count == 0 {
+			used.Count = w.pageCounts[used]
+			if used.Count == 0 {
 				continue
 			}
 			stats = append(stats, used)

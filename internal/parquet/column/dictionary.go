@@ -140,7 +140,8 @@ func (d *dictionary) indexScattered(v *Vector, maxBytes int) int {
 				if number, isNumber := d.asNumber(values); isNumber {
 					found = *d.table.find(number)
 				}
-				if slot = found - 1; found == 0 {
+				slot = found - 1
+				if found == 0 {
 					slot = d.lookupOrAdd(values[:width])
 				}
 				values = values[width:]

@@ -106,7 +106,8 @@ func (p *pool) truncate(n int) {
 
 // gather replaces the pool's contents with the values of from at the given indices.
 func (p *pool) gather(from *pool, indices []uint32) {
-	if p.width = from.width; p.width == 0 {
+	p.width = from.width
+	if p.width == 0 {
 		p.gatherByteArrays(from, indices)
 		return
 	}

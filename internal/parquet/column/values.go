@@ -51,7 +51,8 @@ func (v *ValueVisitor) AddPage(p parquet.Page, onlyDictionary bool, visit func(p
 
 	page := d.newPage()
 	parts, buffer, err := parquet.SplitPage(&p, chunk.Codec, v.source.desc, d.codecs, d.pageBytes)
-	if d.pageBytes = buffer; err == nil {
+	d.pageBytes = buffer
+	if err == nil {
 		err = d.decodeSlots(&p, parts)
 	}
 	if err != nil {

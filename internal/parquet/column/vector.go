@@ -207,7 +207,8 @@ func (v *Vector) Deduplicate(o Options, maxBytes int64) {
 	d.reset(v.desc)
 	indices := make([]uint32, v.values.len())
 	for i := range indices {
-		if indices[i] = d.lookupOrAdd(v.values.value(uint32(i))); int64(len(d.values.data)) > maxBytes {
+		indices[i] = d.lookupOrAdd(v.values.value(uint32(i)))
+		if int64(len(d.values.data)) > maxBytes {
 			return
 		}
 	}
@@ -307,7 +308,8 @@ func (v *Vector) AddNull(rep, def int) {
 
 func (v *Vector) addSlot(rep int, slot uint32) {
 	if v.desc.MaxRep > 0 {
-		if v.rep = append(v.rep, byte(rep)); rep == 0 {
+		v.rep = append(v.rep, byte(rep))
+		if rep == 0 {
 			v.rowStarts = append(v.rowStarts, uint32(len(v.slots)))
 		}
 	}
@@ -411,7 +413,8 @@ func Reserve[T byte | uint32 | int | int64](s []T, g Growth) []T {
 // touchPages writes to every page of a large buffer that is still zero, on several goroutines.
 func touchPages(buffer []byte, workers int) {
 	const pageBytes, minWorkerBytes = 4 << 10, 4 << 20
-	if workers = min(workers, len(buffer)/minWorkerBytes); workers < 2 {
+	workers = min(workers, len(buffer)/minWorkerBytes)
+	if workers < 2 {
 		return
 	}
 

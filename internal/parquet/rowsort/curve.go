@@ -90,7 +90,8 @@ func appendInterleaved(buf []byte, ranks []uint32) []byte {
 	for bit := rankBits - 1; bit >= 0; bit-- {
 		for _, r := range ranks {
 			octet = octet<<1 | byte(r>>bit&1)
-			if n++; n%8 == 0 {
+			n++
+			if n%8 == 0 {
 				buf = append(buf, octet)
 			}
 		}

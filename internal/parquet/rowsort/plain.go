@@ -90,7 +90,8 @@ func (k Key) transformEncoder(c Column) func(buf, plain []byte) []byte {
 	calls := 0
 
 	return func(buf, plain []byte) []byte {
-		if calls++; calls < remembered || len(plain) > maxRememberedBytes {
+		calls++
+		if calls < remembered || len(plain) > maxRememberedBytes {
 			return k.appendTransformed(buf, c.literal(k.source, plain))
 		}
 		if recent == nil {

@@ -56,14 +56,16 @@ func (k *Keys) sortItems(items, scratch []uint64, depth int) {
 		return
 	}
 	first := k.ofItem(items[0])
-	if depth = k.commonPrefix(first, items[1:], depth); depth == len(first) {
+	depth = k.commonPrefix(first, items[1:], depth)
+	if depth == len(first) {
 		return
 	}
 
 	longest := k.loadDigits(items, depth)
 	sortByDigit(items, scratch[:len(items)])
 	for start, end := 0, 0; start < len(items) && longest > digitBytes; start = end {
-		if end = endOfDigit(items, start); k.needsNextDigit(items[start:end], depth) {
+		end = endOfDigit(items, start)
+		if k.needsNextDigit(items[start:end], depth) {
 			k.sortItems(items[start:end], scratch, depth+digitBytes)
 		}
 	}
@@ -94,14 +96,16 @@ func (k *Keys) sortConcurrently(ctx context.Context, items, scratch []uint64, de
 	// The items of one digit must go to the same worker. A frequent digit gets its part of the workers again.
 	for i := 1; i < len(t.parts); i++ {
 		previous := &t.parts[i-1]
-		if previous.To = max(previous.From, previous.To); previous.To > previous.From {
+		previous.To = max(previous.From, previous.To)
+		if previous.To > previous.From {
 			previous.To = endOfDigit(items, previous.To-1)
 		}
 		t.parts[i].From = previous.To
 	}
 	return parallel.ForEach(ctx, workers, t.parts, func(ctx context.Context, _ int, r parallel.Range) (err error) {
 		for start, end := r.From, 0; start < r.To && err == nil; start = end {
-			if end = endOfDigit(items[:r.To], start); k.needsNextDigit(items[start:end], common) {
+			end = endOfDigit(items[:r.To], start)
+			if k.needsNextDigit(items[start:end], common) {
 				n := end - start
 				err = k.sortConcurrently(ctx, items[start:end], scratch[r.From:][:n], common+digitBytes, (workers*n-1)/len(items)+1)
 			}

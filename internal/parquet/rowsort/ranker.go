@@ -25,7 +25,8 @@ func newRanker(sample [][]byte) (r ranker) {
 	for rank := range quantiles {
 		quantiles[rank] = sample[rank*len(sample)>>rankBits]
 	}
-	if r.boundaries = slices.CompactFunc(quantiles, bytes.Equal)[1:]; len(r.boundaries) == 0 {
+	r.boundaries = slices.CompactFunc(quantiles, bytes.Equal)[1:]
+	if len(r.boundaries) == 0 {
 		return r
 	}
 
@@ -56,7 +57,8 @@ func (r *ranker) boundariesUpTo(value []byte) int {
 			_, less := bits.Sub64(digit, r.digits[at+n/2], 0)
 			at += n / 2 & int(less-1)
 		}
-		if end = at + 1; r.digits[at] < digit || bytes.Compare(r.boundaries[at], value) <= 0 {
+		end = at + 1
+		if r.digits[at] < digit || bytes.Compare(r.boundaries[at], value) <= 0 {
 			return end
 		}
 	}

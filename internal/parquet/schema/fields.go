@@ -101,7 +101,8 @@ func (s *Schema) addFields(fields []iceberg.NestedField, parent *parquet.Node, a
 
 // addMissing adds a field that the file lacks, although it has the parent.
 func (s *Schema) addMissing(f iceberg.NestedField, parent *parquet.Node, at place) error {
-	if at.isMissing = true; len(at.path) > 0 {
+	at.isMissing = true
+	if len(at.path) > 0 {
 		at.ancestor = parent
 	}
 	if err := s.addField(f, nil, at); err != nil {
@@ -155,7 +156,8 @@ func (s *Schema) addField(f iceberg.NestedField, n *parquet.Node, at place) (err
 		i := len(s.elements)
 		s.elements = append(s.elements, el)
 		children, err := s.addFields(t.FieldList, n, at)
-		if s.elements[i].NumChildren = children; children == 0 && err == nil {
+		s.elements[i].NumChildren = children
+		if children == 0 && err == nil {
 			return &parquet.UnsupportedError{Rule: RuleType, Detail: f.Name + " has no columns"}
 		}
 		return err
@@ -181,7 +183,8 @@ func (s *Schema) addRepeated(f iceberg.NestedField, el parquet.SchemaElement, n 
 	}
 
 	middle := parquet.SchemaElement{Name: "list", Repetition: new(parquet.Repeated), NumChildren: int32(len(fields))}
-	if el.NumChildren = 1; el.Logical.Kind == parquet.LogicalMap {
+	el.NumChildren = 1
+	if el.Logical.Kind == parquet.LogicalMap {
 		middle.Name = "key_value"
 	}
 	s.elements = append(s.elements, el, middle)
@@ -243,7 +246,8 @@ func (s *Schema) addVariant(f iceberg.NestedField, el parquet.SchemaElement, n *
 		if v.Stored, err = shredding.Parse(n); err != nil {
 			return err
 		}
-		if v.stored = n; v.Stored.Equal(v.Output) {
+		v.stored = n
+		if v.Stored.Equal(v.Output) {
 			v.Output = v.Stored
 		}
 	}

@@ -119,7 +119,8 @@ func (c Column) fillValue(f iceberg.NestedField, constants map[int]any) ([]byte,
 	value, isConstant := constants[f.ID]
 	if !isConstant {
 		var isValid bool
-		if value, isValid = scalar.FromJSON(f.Type, f.InitialDefault); !isValid {
+		value, isValid = scalar.FromJSON(f.Type, f.InitialDefault)
+		if !isValid {
 			return nil, defaultError(f)
 		}
 	}

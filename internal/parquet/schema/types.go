@@ -73,10 +73,12 @@ func representationsOf(t iceberg.Type) []representation {
 		}
 		reprs := []representation{repr}
 		repr.length = 0
-		if repr.typ = parquet.Int32; t.Precision() <= 9 {
+		repr.typ = parquet.Int32
+		if t.Precision() <= 9 {
 			reprs = append(reprs, repr)
 		}
-		if repr.typ = parquet.Int64; t.Precision() <= 18 {
+		repr.typ = parquet.Int64
+		if t.Precision() <= 18 {
 			reprs = append(reprs, repr)
 		}
 		return reprs
@@ -155,7 +157,8 @@ func timeConversion(want parquet.LogicalType, stored parquet.Type, annotation pa
 	}
 
 	ok = annotation.Kind == want.Kind && annotation.Unit.Duration() > 0 && (stored == parquet.Int32 || stored == parquet.Int64)
-	if c.From = annotation.Unit.Duration(); c.From == c.To {
+	c.From = annotation.Unit.Duration()
+	if c.From == c.To {
 		c = parquet.Conversion{}
 	}
 	return c, ok

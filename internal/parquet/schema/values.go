@@ -42,7 +42,8 @@ func (c Column) AppendSerialized(dst, plain []byte) []byte {
 	}
 
 	start := len(dst)
-	if dst = append(dst, plain...); c.Descriptor.Type != parquet.FixedLenByteArray {
+	dst = append(dst, plain...)
+	if c.Descriptor.Type != parquet.FixedLenByteArray {
 		slices.Reverse(dst[start:])
 	}
 

@@ -69,7 +69,8 @@ func (s *Sample) count(f *sampledField, v variant.Value, depth int) {
 
 	f.objects++
 	for name, value := range v.Value().(variant.ObjectValue).Values() {
-		if s.steps += stepsPerField + len(name); s.steps >= maxSampleSteps {
+		s.steps += stepsPerField + len(name)
+		if s.steps >= maxSampleSteps {
 			return
 		}
 		if f.fields[name] == nil {

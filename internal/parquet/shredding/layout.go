@@ -63,7 +63,8 @@ func Parse(n *parquet.Node) (_ *Layout, err error) {
 
 	l.columns = len(l.root.Leaves())
 	l.metadata = childNamed(l.root, "metadata")
-	if l.group = l.parseGroup(l.root); l.group == nil || !isBinary(l.metadata) {
+	l.group = l.parseGroup(l.root)
+	if l.group == nil || !isBinary(l.metadata) {
 		return nil, &parquet.UnsupportedError{Rule: RuleLayout, Detail: "column " + n.Name}
 	}
 	return l, nil

@@ -95,7 +95,8 @@ func FuzzDecoded(f *testing.F) {
 			if deleteRows {
 				rg = rg.WithoutRows(func(pos int64) bool { return pos%3 == 1 })
 			}
-			if rows += rg.Rows(); rg.Rows() > 0 {
+			rows += rg.Rows()
+			if rg.Rows() > 0 {
 				rowGroups = append(rowGroups, rg)
 			}
 		}

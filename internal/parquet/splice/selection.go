@@ -28,7 +28,8 @@ func (rg RowGroup) Split(n int64) iter.Seq[RowGroup] {
 		part, end := rg, rg.selection.To
 		step := (rg.StoredRows()-1)/max(1, n) + 1 // n may derive from corrupt sizes in the footer.
 		for from := rg.selection.From; from < end; from += step {
-			if part.selection.From, part.selection.To = from, min(end, from+step); part.Rows() > 0 && !yield(part) {
+			part.selection.From, part.selection.To = from, min(end, from+step)
+			if part.Rows() > 0 && !yield(part) {
 				return
 			}
 		}

@@ -247,7 +247,8 @@ func (b *sortBuffer) sharedBytes() (n int64) {
 // leadingKeys returns the leading rows whose keys fit in maxBytes together, but at least one.
 func (b *sortBuffer) leadingKeys(rows []uint32, maxBytes int64) []uint32 {
 	for n, row := range rows {
-		if maxBytes -= int64(len(b.keys.At(int(row)))); maxBytes < 0 {
+		maxBytes -= int64(len(b.keys.At(int(row))))
+		if maxBytes < 0 {
 			return rows[:max(1, n)]
 		}
 	}

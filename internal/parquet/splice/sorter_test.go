@@ -207,7 +207,8 @@ func TestSorter_StopsOnErrorOrCancellation(t *testing.T) {
 		require.NoError(t, s.Add(ctx, []RowGroup{rg}))
 		batches := 0
 		err := s.Sort(ctx, allReady, func(*Batch) error {
-			if batches++; writeErr == nil {
+			batches++
+			if writeErr == nil {
 				cancel()
 			}
 			return writeErr

@@ -58,7 +58,8 @@ func (f *File) Values(i int, o column.Options, visit func(value []byte)) (decode
 func (f *File) forEachPage(offset, size int64, o column.Options, visit func(parquet.Page) error) (err error) {
 	var buffered []byte // starts at offset
 	fill := func(n int64) {
-		if n = min(n, size); int64(len(buffered)) < n && err == nil {
+		n = min(n, size)
+		if int64(len(buffered)) < n && err == nil {
 			var more []byte
 			more, err = f.readRange(offset+int64(len(buffered)), min(size, max(n, streamBufferBytes))-int64(len(buffered)))
 			buffered = slices.Concat(buffered, more)

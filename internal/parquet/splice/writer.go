@@ -95,7 +95,8 @@ func (w *Writer) finishChunks(ctx context.Context, rowGroup int) error {
 	for batch := range slices.Chunk(filtered, opts.workers()) {
 		filters := make([][]byte, len(batch))
 		err := parallel.ForEach(ctx, len(batch), batch, func(ctx context.Context, n, i int) error {
-			if filters[n] = chunks[i].BloomFilter; filters[n] != nil {
+			filters[n] = chunks[i].BloomFilter
+			if filters[n] != nil {
 				return nil
 			}
 			return opts.withWorker(ctx, func() (err error) {

@@ -70,13 +70,15 @@ func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions 
 
 		// A file is sampled in proportion to its rows, and also stands for the files that were passed over.
 		for _, e := range data {
-			if rows += float64(e.File.Count()); len(data) > sampledFiles && rows <= total/sampledFiles {
+			rows += float64(e.File.Count())
+			if len(data) > sampledFiles && rows <= total/sampledFiles {
 				continue
 			}
 			entries = append(entries, e)
 			ranges[e] = make([]rowsort.Range, len(columns))
 			samples[i].Files = append(samples[i].Files, sortorder.SampledFile{Rows: rows, HasOneRow: e.File.Count() == 1, Sequence: e.Sequence, Ranges: ranges[e]})
-			if rows = 0; len(samples[i].Files) == sampledFiles {
+			rows = 0
+			if len(samples[i].Files) == sampledFiles {
 				break
 			}
 		}

@@ -134,7 +134,8 @@ func documentedMetrics(t *testing.T) map[string][]string {
 		for _, l := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(row[3], -1) {
 			labels = append(labels, l[1])
 		}
-		if out[row[1]] = labels; row[2] == "histogram" {
+		out[row[1]] = labels
+		if row[2] == "histogram" {
 			out[row[1]+"_bucket"], out[row[1]+"_sum"], out[row[1]+"_count"] = append(labels, "le"), labels, labels
 		}
 	}

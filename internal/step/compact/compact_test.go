@@ -114,7 +114,8 @@ type failingRewriter struct {
 }
 
 func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
-	if b.groups--; b.groups < 0 {
+	b.groups--
+	if b.groups < 0 {
 		return b.Rewriter.Rewrite(ctx, tbl, files, groups)
 	}
 	return []engine.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil

@@ -102,7 +102,8 @@ func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 	}
 
 	w.covered.Advance(w.base)
-	if w.inputs = planner.NextConversion(w.base, w.plan, &w.covered); len(w.inputs) > 0 {
+	w.inputs = planner.NextConversion(w.base, w.plan, &w.covered)
+	if len(w.inputs) > 0 {
 		return true, nil
 	}
 

@@ -62,7 +62,8 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 		return nil, err
 	}
 	w.skipped = SkipReasons(c.committer.Name(), change.Skipped)
-	if w.finished = change.Empty() && len(plan.Malformed) == 0; w.finished {
+	w.finished = change.Empty() && len(plan.Malformed) == 0
+	if w.finished {
 		return nil, nil
 	}
 	return &deleteCommit{rounds: w, round: r, written: r.Files.Created(), head: plan, change: change}, nil

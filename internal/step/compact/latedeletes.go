@@ -110,7 +110,8 @@ func (l *lateDeleteCommit) plan(ctx context.Context, tbl *table.Table) (err erro
 			l.rows[rows.DataFile] = append(l.rows[rows.DataFile], rows.Positions...)
 		}
 	}
-	if l.writes = slices.Compact(l.writes); len(l.writes) == 0 {
+	l.writes = slices.Compact(l.writes)
+	if len(l.writes) == 0 {
 		return check.LostDeleteError(tbl, lost)
 	}
 	return nil

@@ -101,7 +101,8 @@ func (p *pacer) roundSize(groups []planner.Group) int {
 	n := max(1, p.fitInTime(groups, limit, interval))
 	if o.Distributed {
 		// Each worker has its own cores and bandwidth, so a round with idle workers would be no shorter.
-		if n = max(n, o.Parallel); n < len(groups) {
+		n = max(n, o.Parallel)
+		if n < len(groups) {
 			n -= n % max(1, o.Parallel)
 		}
 		return min(n, len(groups))

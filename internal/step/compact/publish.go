@@ -34,7 +34,8 @@ func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner
 				yield(Batch{}, fmt.Errorf("plan %s: %w", c.committer.Name(), err))
 				return
 			}
-			if c.plan = plan; !yield(Batch{Plan: plan, IsLast: !c.batches.More()}, nil) {
+			c.plan = plan
+			if !yield(Batch{Plan: plan, IsLast: !c.batches.More()}, nil) {
 				return
 			}
 		}

@@ -93,7 +93,8 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	if err != nil {
 		return nil, fmt.Errorf("plan %s under the claim: %w", c.committer.Name(), err)
 	}
-	if c.plan = plan; isFirst {
+	c.plan = plan
+	if isFirst {
 		c.adopt(tbl, plan)
 	}
 
@@ -294,7 +295,8 @@ func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 		c.committer.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
 		w.dropped = append(w.dropped, r)
 	}
-	if w.results = valid; len(valid) == 0 {
+	w.results = valid
+	if len(valid) == 0 {
 		return commit.Invalidatedf("other writers changed every group while it was being rewritten")
 	}
 	return nil

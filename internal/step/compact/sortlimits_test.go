@@ -48,7 +48,8 @@ func TestSortLimits_ShrinkAfterSecondConflict(t *testing.T) {
 
 	replaced := 0
 	f.Catalog.BeforeCommit = func() {
-		if replaced++; replaced > 2 {
+		replaced++
+		if replaced > 2 {
 			return
 		}
 		_, err := f.OtherProcess().Apply(maintenance.CompactOptions{RewriteAll: true, Where: fmt.Sprint("id = ", 3*replaced)})

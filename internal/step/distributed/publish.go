@@ -83,7 +83,8 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		if err == nil {
 			err = c.leaveGroupsWithoutResult(ctx, current, batch.Plan, results)
 		}
-		if results = later; err == nil && len(loaded) > 0 && batch.Plan.IsBatch() {
+		results = later
+		if err == nil && len(loaded) > 0 && batch.Plan.IsBatch() {
 			current, err = committer.Reload(ctx)
 		}
 		if err != nil {

@@ -246,7 +246,8 @@ func (p *shardProcess) respond(ctx context.Context) error {
 	for !p.status.Done {
 		select {
 		case r, ok := <-results:
-			if p.status.Done = !ok; ok {
+			p.status.Done = !ok
+			if ok {
 				p.status.Results = append(p.status.Results, r)
 				counts.ShardTasks++
 				counts.ShardFailures += min(1, len(r.Error))

@@ -368,7 +368,8 @@ func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFul
 	if e.opts.KeepFiles {
 		return false, nil
 	}
-	if wasFull = e.cleanup.IsStoreFull(ctx, tbl); wasFull {
+	wasFull = e.cleanup.IsStoreFull(ctx, tbl)
+	if wasFull {
 		if err := e.purge(ctx, tbl); err != nil {
 			return true, err
 		}

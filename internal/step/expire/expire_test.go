@@ -31,7 +31,8 @@ func TestExpire_DetectsConcurrentTag(t *testing.T) {
 	files := f.Files()
 	loads := 0
 	f.Catalog.BeforeLoad = func() {
-		if loads++; loads == 3 { // The pre-commit check follows the initial load and the load under the claim.
+		loads++
+		if loads == 3 { // The pre-commit check follows the initial load and the load under the claim.
 			direct := f.OpenCatalog(nil)
 			_, _, err := direct.CommitTable(context.Background(), f.Ident, nil,
 				[]table.Update{table.NewSetSnapshotRefUpdate("late", tbl.Metadata().Snapshots()[0].SnapshotID, table.TagRef, 0, 0, 0)})

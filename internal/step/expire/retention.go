@@ -181,7 +181,8 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 
 		// The retained snapshots are contiguous: once a snapshot expires, so do its ancestors.
 		isSpecified := kept < minSnapshots || ageMillis(*s, now) <= maxAge
-		if keeping = keeping && (isSpecified || recentlyHead); keeping {
+		keeping = keeping && (isSpecified || recentlyHead)
+		if keeping {
 			r.keep[s.SnapshotID] = true
 			kept++
 		}

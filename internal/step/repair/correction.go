@@ -140,7 +140,8 @@ func (f correctedFile) bounds(recorded map[int][]byte, bound func(m check.Column
 		if id == deletefile.FilePathFieldID { // Readers match position deletes to data files by these bounds.
 			length = max(len(m.Lower), len(m.Upper))
 		}
-		if out[id] = bound(m, length); out[id] == nil {
+		out[id] = bound(m, length)
+		if out[id] == nil {
 			delete(out, id)
 		}
 	}

@@ -42,7 +42,8 @@ func (r *rollback) run(ctx context.Context, s *commit.Committer, tbl *table.Tabl
 	if err != nil {
 		return fmt.Errorf("check snapshot %d of %s: %w", r.target, s.Name(), err)
 	}
-	if findings = e.adopt(findings); e.isRequested {
+	findings = e.adopt(findings)
+	if e.isRequested {
 		if e.surveyed, err = survey(ctx, s, o); err != nil {
 			return err
 		}

@@ -96,7 +96,8 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 
 	scans := make([]*manifestScan, len(manifests))
 	err = manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
-		if scans[i] = p.scans[m.FilePath()]; scans[i] != nil {
+		scans[i] = p.scans[m.FilePath()]
+		if scans[i] != nil {
 			return nil
 		}
 

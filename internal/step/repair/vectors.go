@@ -24,7 +24,8 @@ func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[plac
 
 	merged := make([]iceberg.DataFile, len(p.merges))
 	err = manifest.ForEach(ctx, p.merges, func(ctx context.Context, i int, group []*entry) (err error) {
-		if merged[i] = p.previous.vectors[mergeKey(group)]; merged[i] != nil {
+		merged[i] = p.previous.vectors[mergeKey(group)]
+		if merged[i] != nil {
 			return nil
 		}
 		location := property.DataLocation(p.tbl.Metadata(), uuid.NewString()+"-deletes.puffin")

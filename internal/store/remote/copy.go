@@ -116,7 +116,8 @@ func (w *draft) CopyRange(path, version string, off, n int64) error {
 
 		switch {
 		case canCopy && buffered == 0:
-			if consumed = minSize; !w.backend.EqualParts {
+			consumed = minSize
+			if !w.backend.EqualParts {
 				parts := (n + store.CopyPartSize - 1) / store.CopyPartSize
 				consumed = (n + parts - 1) / parts // Split evenly, so that no part is too small.
 			}

@@ -101,7 +101,8 @@ func (e *entry) moveTo(q *queue) {
 		e.queue.entries.Remove(e.element)
 		e.queue.bytes -= e.size
 	}
-	if e.queue, e.element = q, nil; q != nil {
+	e.queue, e.element = q, nil
+	if q != nil {
 		e.element = q.entries.PushBack(e)
 		q.bytes += e.size
 	}
@@ -218,7 +219,8 @@ func (c *Cache) request(path string) (*entry, *content) {
 	remaining := c.window - first.size
 
 	for _, e := range c.order[first.index+1 : min(len(c.order), first.index+maxWindowFiles)] {
-		if remaining -= e.size; remaining < 0 {
+		remaining -= e.size
+		if remaining < 0 {
 			break
 		}
 		// The reader of a later sequence may already be past the file.

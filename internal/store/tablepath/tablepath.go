@@ -124,7 +124,8 @@ func DistinctDirs(dirs []string) (out []string) {
 // Outermost returns the nonempty directories that are not inside another one, without trailing slashes.
 func Outermost(dirs ...string) (out []string) {
 	for _, dir := range slices.Sorted(slices.Values(dirs)) {
-		if dir = strings.TrimRight(dir, "/"); dir != "" && !IsUnderAny(dir, out) {
+		dir = strings.TrimRight(dir, "/")
+		if dir != "" && !IsUnderAny(dir, out) {
 			out = append(out, dir)
 		}
 	}

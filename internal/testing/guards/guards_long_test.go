@@ -34,7 +34,8 @@ func TestGuards_CoveredByTests(t *testing.T) {
 	isSwitched := make([]bool, len(guards))
 	for i, g := range guards {
 		var m mutation
-		if m, isSwitched[i] = g.switchFor(t, nameOf(i)); isSwitched[i] {
+		m, isSwitched[i] = g.switchFor(t, nameOf(i))
+		if isSwitched[i] {
 			switches[g.file] = append(switches[g.file], m)
 		}
 	}

@@ -36,7 +36,8 @@ var compactors = []struct {
 	{"compactor", func(h *harness) (a attempt) {
 		code, steps, log := h.compactor("t", "compact", "--min-input-files", "2")
 		require.Zero(h.t, code, "%s\n%s", steps[0].Reason, log)
-		if a.done = steps[0].Status == "done"; a.done {
+		a.done = steps[0].Status == "done"
+		if a.done {
 			last := steps[0].Rounds[len(steps[0].Rounds)-1]
 			a.commitAttempts, a.window = last.Attempts, time.Duration(last.Window*float64(time.Second))
 		}

@@ -82,7 +82,8 @@ func TestDistributed_RewritesGigabyte(t *testing.T) {
 					row := fmt.Sprintf("SELECT %d, 1, 'new', 0, %d", rows+commits, commits%4)
 					h.spark("t", "INSERT INTO {t} "+row)
 					want += " UNION ALL " + row
-					if commits++; commits == 2 {
+					commits++
+					if commits == 2 {
 						h.spark("t", "DELETE FROM {t} WHERE id = 12")
 						commits++
 					}

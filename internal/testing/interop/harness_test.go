@@ -157,7 +157,8 @@ func (h *harness) compactor(table, command string, flags ...string) (code int, s
 // compactThenRun is a `compactor run` whose compaction takes the flags of the compact command.
 func (h *harness) compactThenRun(table string, flags ...string) (code int, steps []step, log string) {
 	h.t.Helper()
-	if code, steps, log = h.compactor(table, "compact", flags...); code != 0 {
+	code, steps, log = h.compactor(table, "compact", flags...)
+	if code != 0 {
 		return code, steps, log
 	}
 

@@ -75,7 +75,8 @@ func (rt *randomTable) spec(sc *iceberg.Schema) iceberg.PartitionSpec {
 	for _, f := range sc.Fields()[1:] {
 		if choice := transforms(f.Type); len(choice) > 0 && len(fields) < 2 && rt.r.IntN(3) == 0 {
 			if _, decimal := f.Type.(iceberg.DecimalType); decimal {
-				if decimals++; decimals > 1 {
+				decimals++
+				if decimals > 1 {
 					continue
 				}
 			}

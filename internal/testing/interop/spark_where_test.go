@@ -51,7 +51,8 @@ func TestWhere_MatchesSpark(t *testing.T) {
 		for _, f := range spec {
 			h.spark("t", "ALTER TABLE {t} ADD PARTITION FIELD "+f)
 		}
-		if fields = spec; spec == nil {
+		fields = spec
+		if spec == nil {
 			partitioned = next
 			h.spark("t", "ALTER TABLE {t} SET TBLPROPERTIES ('write.metadata.metrics.default'='full')")
 		}

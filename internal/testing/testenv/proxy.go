@@ -243,7 +243,8 @@ func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(st
 		}
 
 		if rewrite != nil {
-			if response.StatusCode, body = rewrite(response.StatusCode, response.Header, body); response.StatusCode == 0 {
+			response.StatusCode, body = rewrite(response.StatusCode, response.Header, body)
+			if response.StatusCode == 0 {
 				return errHangUp
 			}
 			response.Body = io.NopCloser(bytes.NewReader(body))

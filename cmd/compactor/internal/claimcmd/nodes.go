@@ -81,7 +81,8 @@ func resolveDSN(env cmdline.Env, source string) (string, error) {
 		}
 		dsn = strings.TrimSpace(string(value))
 	case strings.HasPrefix(source, "env:"):
-		if dsn, _ = env.Getenv(source[len("env:"):]); dsn == "" {
+		dsn, _ = env.Getenv(source[len("env:"):])
+		if dsn == "" {
 			return "", outcome.Usagef("the connection string is empty: set the environment variable %s", source[len("env:"):])
 		}
 	case config.DSN(source).HasPassword():

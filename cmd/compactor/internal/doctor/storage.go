@@ -128,7 +128,8 @@ func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, obje
 			d.fail(componentStore, name, err, accessRemedy(err, "allow listing the bucket (s3:ListBucket); orphans needs it"))
 			return
 		}
-		if found = found || o.Path == object; found {
+		found = found || o.Path == object
+		if found {
 			break
 		}
 	}
