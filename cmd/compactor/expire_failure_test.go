@@ -113,7 +113,7 @@ func TestExpire_DeleteDenied(t *testing.T) {
 		t.Parallel()
 		f, objects := setup(t)
 		isDelete := func(r *http.Request) bool {
-			return r.Method == "DELETE" || r.Method == "POST" && r.URL.Query().Has("delete")
+			return r.Method == "DELETE" || (r.Method == "POST" && r.URL.Query().Has("delete"))
 		}
 		f.s3.Handle(testenv.Rule{Match: isDelete, Action: testenv.RespondWithoutForward(403,
 			`<?xml version="1.0" encoding="UTF-8"?><Error><Code>AccessDenied</Code><Message>no</Message></Error>`)})

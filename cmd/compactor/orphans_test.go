@@ -190,7 +190,7 @@ func TestOrphans_ManyObjects(t *testing.T) {
 	require.Equal(t, want, f.objectsOutsideTrash())
 
 	deletes := f.s3.Count(func(r testenv.Request) bool {
-		return r.Method == "POST" && r.Query.Has("delete") || r.Method == "DELETE"
+		return (r.Method == "POST" && r.Query.Has("delete")) || r.Method == "DELETE"
 	})
 	require.LessOrEqual(t, deletes, objects/2/1000+1, "each request deletes 1,000 objects, and one tests the trash")
 	require.Zero(t, f.commitCount())

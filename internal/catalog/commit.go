@@ -66,7 +66,7 @@ func (e *CommitError) Throttled() bool {
 	if api, ok := errors.AsType[smithy.APIError](e.Err); ok && e.Sent && api.ErrorCode() == "ThrottlingException" {
 		return true // Glue reports throttling with status 400.
 	}
-	return e.Status == http.StatusTooManyRequests || e.Status == http.StatusServiceUnavailable && e.RetryAfter > 0
+	return e.Status == http.StatusTooManyRequests || (e.Status == http.StatusServiceUnavailable && e.RetryAfter > 0)
 }
 
 // ErrInvalidUpdates means that a commit meets its requirements, but its updates do not apply to the

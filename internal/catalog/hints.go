@@ -113,7 +113,7 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 
 	ctx, cancel := context.WithTimeout(ctx, suggestionTimeout)
 	defer cancel()
-	if finder, ok := c.backend.(ViewFinder); errors.Is(err, ErrView) || ok && finder.IsView(ctx, ident) {
+	if finder, ok := c.backend.(ViewFinder); errors.Is(err, ErrView) || (ok && finder.IsView(ctx, ident)) {
 		return ErrView
 	}
 

@@ -80,7 +80,7 @@ func describeMetrics(subject Finding, df iceberg.DataFile, wrong []audit.Mismatc
 	for _, m := range wrong {
 		subject.Metrics[m.Column.Field.ID] = metricsOf(m.Column)
 		hidesRows = hidesRows || m.HidesRows
-		subject.maybeOverwritten = subject.maybeOverwritten || m.Subject == audit.Bounds && suggestsOverwrite(m.Column, df)
+		subject.maybeOverwritten = subject.maybeOverwritten || (m.Subject == audit.Bounds && suggestsOverwrite(m.Column, df))
 	}
 
 	switch {

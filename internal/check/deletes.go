@@ -160,7 +160,7 @@ func comparePlacement(ctx context.Context, src *source, deletes, data liveEntry,
 	}
 
 	// No filter excludes an unpartitioned delete file, and readers match it by path.
-	if !supported || !dataSupported || src.info.partitionOf(deletes.file) == src.info.partitionOf(data.file) || hasOneTarget && spec.IsUnpartitioned() {
+	if !supported || !dataSupported || src.info.partitionOf(deletes.file) == src.info.partitionOf(data.file) || (hasOneTarget && spec.IsUnpartitioned()) {
 		return out
 	}
 

@@ -179,7 +179,7 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 
 	oldest := slices.Min(slices.Collect(maps.Keys(s.writes)))
 	manifests = slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool {
-		return !manifest.HasDeletes(m) || m.SequenceNum() < oldest && s.rebases[m.SequenceNum()] == nil
+		return !manifest.HasDeletes(m) || (m.SequenceNum() < oldest && s.rebases[m.SequenceNum()] == nil)
 	})
 	found := make([][]*positionDeletes, len(manifests))
 	counts := make([]int, len(manifests))

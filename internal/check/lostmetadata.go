@@ -184,7 +184,7 @@ func findEarlierVersions(ctx context.Context, files *store.FS, lost, previous st
 			n := metadatafile.Version(logged)
 			committed[n] = cmp.Or(committed[n], path.Base(logged))
 		}
-		mayBeCommitted := committed[number] == path.Base(location) || committed[number] == "" && hasList
+		mayBeCommitted := committed[number] == path.Base(location) || (committed[number] == "" && hasList)
 		if mayBeCommitted && (len(newest) == 0 || isTied) {
 			newest = append(newest, version{location, meta})
 		}

@@ -137,7 +137,7 @@ func (w *walk) check(ctx context.Context, list manifestList) ([]Finding, error) 
 // judge sets the status and the newest intact snapshot of a ref whose head was checked.
 func (w *walk) judge(ctx context.Context, ref *Ref, retained map[int64]*table.Snapshot) {
 	ref.Status = w.verdicts[ref.SnapshotID]
-	if ref.Status == Intact || ref.Status == Broken && w.opts.FindIntact {
+	if ref.Status == Intact || (ref.Status == Broken && w.opts.FindIntact) {
 		ref.NewestIntact = w.findIntact(ctx, ref.SnapshotID, retained)
 	}
 	if ref.NewestIntact == nil {

@@ -62,7 +62,7 @@ func selectBroken(meta table.Metadata, d Damage, mustExpire func(*table.Snapshot
 	for name, ref := range meta.Refs() {
 		isBeforeRepair := false
 		for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
-			isBroken := unreadable[s.SnapshotID] || isBeforeRepair && mustExpire(s)
+			isBroken := unreadable[s.SnapshotID] || (isBeforeRepair && mustExpire(s))
 			if isBroken && s.SnapshotID != ref.SnapshotID && !slices.Contains(d.BrokenBranches, name) {
 				selected[s.SnapshotID] = true
 				break

@@ -67,7 +67,7 @@ func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 		queuedAt := time.Now()
 		err := c.RunOnce(ctx, ClaimWork, func(ctx context.Context, r *Round) (Prepared, error) {
 			deletes, err := work.RebaseLateDeletes(ctx, r)
-			if deletes != nil || err != nil && !errors.Is(err, outcome.ErrBroken) {
+			if deletes != nil || (err != nil && !errors.Is(err, outcome.ErrBroken)) {
 				return deletes, err
 			}
 			lost = err

@@ -42,7 +42,7 @@ func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where s
 	}
 
 	skips := func(m iceberg.ManifestFile) bool {
-		return checked.Contains(m) || selection != nil && !manifest.HasDeletes(m) && !selection.AdmitsManifest(m)
+		return checked.Contains(m) || (selection != nil && !manifest.HasDeletes(m) && !selection.AdmitsManifest(m))
 	}
 
 	// The step's plan may hold the other half of the memory.

@@ -159,7 +159,7 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
-	if r.Result.Attempts > 0 || r.holds > 0 && !r.committer.isFollowing {
+	if r.Result.Attempts > 0 || (r.holds > 0 && !r.committer.isFollowing) {
 		r.committer.Result.AddRound(r.Result)
 	}
 }

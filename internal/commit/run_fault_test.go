@@ -107,7 +107,7 @@ func (inj *faultInjector) intercept(toStore bool) (before, after error) {
 	}
 
 	inj.calls++
-	if inj.calls > inj.faultAt && (inj.kind == totalOutage || inj.kind == catalogOutage && !toStore) {
+	if inj.calls > inj.faultAt && (inj.kind == totalOutage || (inj.kind == catalogOutage && !toStore)) {
 		return storetest.ErrInjected, nil
 	}
 	if inj.calls != inj.faultAt {

@@ -18,7 +18,7 @@ import (
 func isUpdateRejected(err error) bool {
 	response, ok := errors.AsType[*catalog.CommitError](err)
 
-	return IsUnsupportedUpdate(err) || ok && response.Status == http.StatusForbidden
+	return IsUnsupportedUpdate(err) || (ok && response.Status == http.StatusForbidden)
 }
 
 // StopInheritingStatistics keeps the step's later snapshots from inheriting the table's statistics,

@@ -223,8 +223,8 @@ func (t *transaction) stage(ctx context.Context) error {
 // isSameVersion reports whether two loads of a table returned the same metadata. A catalog need not
 // name the metadata file.
 func isSameVersion(a, b *table.Table) bool {
-	return a == b || a.MetadataLocation() != "" && a.MetadataLocation() == b.MetadataLocation() &&
-		history.HeadString(a) == history.HeadString(b)
+	return a == b || (a.MetadataLocation() != "" && a.MetadataLocation() == b.MetadataLocation() &&
+		history.HeadString(a) == history.HeadString(b))
 }
 
 // awaitConflictRetry returns conflict unless another attempt may follow. current shows the concurrent commit.

@@ -96,7 +96,7 @@ func unpublishedSnapshot(meta table.Metadata) string {
 		}
 
 		isDynamicOverwrite := property.Bool(summary.Properties, "replace-partitions", false)
-		canBePublished := *s.ParentSnapshotID == head.SnapshotID || isDynamicOverwrite && isInMain[*s.ParentSnapshotID]
+		canBePublished := *s.ParentSnapshotID == head.SnapshotID || (isDynamicOverwrite && isInMain[*s.ParentSnapshotID])
 		if deadline := publishDeadline(&s); canBePublished && time.Now().Before(deadline) {
 			return fmt.Sprintf("snapshot %d is staged with wap.id %q, and could not be cherry-picked after a commit; "+
 				"waiting until it is published or expired, or until %s", s.SnapshotID, id, deadline.Format(time.RFC3339))

@@ -33,5 +33,5 @@ func (v version) precedes(other version) bool {
 	// Many commits take no sequence number, and the log may be short. Clocks differ and file numbers can restart,
 	// so neither is evidence on its own.
 	isLogged := v.location != other.location && slices.Contains(other.log, v.location)
-	return isLogged || v.updatedMs < other.updatedMs && metadatafile.Version(v.location) < metadatafile.Version(other.location)
+	return isLogged || (v.updatedMs < other.updatedMs && metadatafile.Version(v.location) < metadatafile.Version(other.location))
 }

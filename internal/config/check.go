@@ -24,7 +24,7 @@ func (k *key) check(ptr any) error {
 	}
 	raw := value.String() // Reflection bypasses redaction.
 	switch {
-	case strings.ContainsFunc(raw, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }):
+	case strings.ContainsFunc(raw, func(r rune) bool { return (r < ' ' && r != '\t') || r == 0x7f }):
 		return errors.New("contains a control character, such as a line break")
 	case raw == "":
 		return nil

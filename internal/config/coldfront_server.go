@@ -152,7 +152,7 @@ func (m *merger) adoptColdFrontServer(server ColdFrontServer) {
 		// some are secret.
 		for _, name := range slices.Sorted(maps.Keys(m.file.settings)) {
 			own, theirs := m.file.settings[name], translated.settings[name]
-			absenceMatters := isStoreCredential(name) && server.StoreErr == nil || name == keyS3Endpoint && server.S3 != nil
+			absenceMatters := (isStoreCredential(name) && server.StoreErr == nil) || (name == keyS3Endpoint && server.S3 != nil)
 			if strings.TrimSpace(own.raw) != strings.TrimSpace(theirs.raw) && (theirs.raw != "" || absenceMatters) {
 				m.violations.add(keyAsWritten(name, own.origin), own.origin, "differs from %s at %s; correct the file, or use --dsn instead of the file",
 					cmp.Or(theirs.origin.Name, "coldfront.storage_secret"), server.Address)
@@ -165,7 +165,7 @@ func (m *merger) adoptColdFrontServer(server ColdFrontServer) {
 	otherStore := m.configuresSection("storage.azure") || m.configuresSection("storage.gcs")
 	for name, s := range translated.settings {
 		_, inFile := m.file.settings[name]
-		replaced := isStoreCredential(name) && ownCredentials || strings.HasPrefix(name, "storage.") && otherStore
+		replaced := (isStoreCredential(name) && ownCredentials) || (strings.HasPrefix(name, "storage.") && otherStore)
 		if !inFile && !replaced {
 			m.file.settings[name] = s
 		}

@@ -242,7 +242,7 @@ func (c *Config) deriveCatalog() {
 // IsLocalHost reports whether host is a loopback address or a Unix socket directory.
 func IsLocalHost(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "localhost" || strings.HasPrefix(host, "/") || ip != nil && ip.IsLoopback()
+	return host == "localhost" || strings.HasPrefix(host, "/") || (ip != nil && ip.IsLoopback())
 }
 
 // ChildEnv returns the variables that make another process select the same PyIceberg catalog. They

@@ -49,7 +49,7 @@ func (m *merger) standardEnv(k *key, useAWSEnv bool) (setting, bool) {
 	if m.cfg.Discovery.fromColdFront && (isAWSCredential(k.name) || k.name == keyS3Profile) {
 		return setting{}, false // The server supplies the credentials, or declares that the catalog does.
 	}
-	if isAWSCredential(k.name) && !useAWSEnv || k.useStandardEnv != nil && !k.useStandardEnv(m.cfg) {
+	if (isAWSCredential(k.name) && !useAWSEnv) || (k.useStandardEnv != nil && !k.useStandardEnv(m.cfg)) {
 		return setting{}, false
 	}
 	for _, name := range k.standardEnv {

@@ -19,7 +19,7 @@ func MatchTable(glob, table string) bool {
 
 // Matches is like MatchTable but ignores case if c.IgnoreCase is set.
 func (c *Config) Matches(glob, table string) bool {
-	return MatchTable(glob, table) || c.IgnoreCase && matchIgnoreCase(glob, table)
+	return MatchTable(glob, table) || (c.IgnoreCase && matchIgnoreCase(glob, table))
 }
 
 // DependsOnCase reports whether ignoring case would make another table entry, or another of

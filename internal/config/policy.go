@@ -110,7 +110,7 @@ func appliesTo(part, key string) bool {
 	if key == keyGracePeriod && part == "expire" {
 		return true
 	}
-	return part == "" || (key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".") || key == part || strings.HasPrefix(key, part+".")
+	return part == "" || ((key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".")) || key == part || strings.HasPrefix(key, part+".")
 }
 
 // resolve returns a table's policy, the origin of each key, and the violations in its properties.
@@ -241,13 +241,13 @@ func (c *Compact) reconcileLayout(set func(key string) bool) {
 	strategyAllowsSort := slices.Contains([]string{"auto", "sort"}, c.Strategy)
 	strategyAllowsClustering := slices.Contains([]string{"auto", "zorder", "hilbert"}, c.Strategy)
 
-	if !sortOrderSet && (clusterBySet || strategySet && !strategyAllowsSort) {
+	if !sortOrderSet && (clusterBySet || (strategySet && !strategyAllowsSort)) {
 		c.SortOrder = ""
 	}
-	if !clusterBySet && (sortOrderSet || strategySet && !strategyAllowsClustering) {
+	if !clusterBySet && (sortOrderSet || (strategySet && !strategyAllowsClustering)) {
 		c.ClusterBy = ""
 	}
-	if !strategySet && (sortOrderSet && !strategyAllowsSort || clusterBySet && !strategyAllowsClustering) {
+	if !strategySet && ((sortOrderSet && !strategyAllowsSort) || (clusterBySet && !strategyAllowsClustering)) {
 		c.Strategy = "auto"
 	}
 }

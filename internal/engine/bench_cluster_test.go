@@ -211,7 +211,7 @@ func formatScanRatios(t *testing.T, e *fixture, files, columns []string, values 
 				desc, chunk := f.Schema.Stored(leaf), f.Footer.RowGroups[n].Columns[leaf].Meta
 				bounds := parquet.SummaryOf(desc, chunk.Statistics, chunk.NumValues)
 				inRange := func(lower, upper, v []byte) bool {
-					return lower == nil || parquet.CompareValues(desc, lower, v) <= 0 && parquet.CompareValues(desc, v, upper) <= 0
+					return lower == nil || (parquet.CompareValues(desc, lower, v) <= 0 && parquet.CompareValues(desc, v, upper) <= 0)
 				}
 				index, locations := readPageIndexes(t, in, f.Footer.RowGroups[n].Columns, name)
 				for _, v := range values[i] {

@@ -47,7 +47,7 @@ func editAvroFile(t *testing.T, path string, dropKeys []string, change func([]by
 		}
 		for range n {
 			key, value := readString(), readString()
-			deflated = deflated || key == "avro.codec" && value == "deflate"
+			deflated = deflated || (key == "avro.codec" && value == "deflate")
 			if !slices.Contains(dropKeys, key) {
 				out = binary.AppendVarint(out, 1)
 				out = append(binary.AppendVarint(out, int64(len(key))), key...)

@@ -57,7 +57,7 @@ func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan
 
 	suspicious := make([]bool, len(results))
 	for i, c := range checks {
-		suspicious[i] = c != nil && (c.isSuspicious || c.inputs == len(results[i].Group.Files) && c.hasOtherNulls())
+		suspicious[i] = c != nil && (c.isSuspicious || (c.inputs == len(results[i].Group.Files) && c.hasOtherNulls()))
 	}
 	return suspicious, err
 }

@@ -234,7 +234,7 @@ func TestSort_ConvergesIncrementally(t *testing.T) {
 			o.MaxOverlap, o.TargetFileSize = 2, 128<<10
 			for runs := 0; ; runs++ {
 				depth := e.overlapDepths(o)[0]
-				if o.RewriteAll && depth.Mean < 4 || !o.RewriteAll && len(e.plan(o).Groups) == 0 {
+				if (o.RewriteAll && depth.Mean < 4) || (!o.RewriteAll && len(e.plan(o).Groups) == 0) {
 					t.Logf("%d runs: %s", runs, depth)
 					break
 				}

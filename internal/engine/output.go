@@ -237,7 +237,7 @@ func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) err
 	if err := w.writeHeld(ctx); err != nil {
 		return err
 	}
-	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || size >= w.sizer.target.Min && w.position().isFull(0, rg.Rows()) {
+	if size := w.size(); size+rg.Bytes() > w.sizer.target.Max || (size >= w.sizer.target.Min && w.position().isFull(0, rg.Rows())) {
 		if err := w.close(ctx); err != nil {
 			return err
 		}

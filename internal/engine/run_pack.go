@@ -59,7 +59,7 @@ func (s *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &s.pending
 	exceedsLimit := pending.rows+rg.Rows() > s.limits.rows || pending.bytes+rg.Bytes() > s.limits.bytes || pending.metadata > s.memory.output
 	endsFile := s.queue.forecast.isFull(pending.rows, rg.Rows())
-	if exceedsLimit || endsFile || s.limits.isAuto && s.hasPreferredSize(rg.Rows()) {
+	if exceedsLimit || endsFile || (s.limits.isAuto && s.hasPreferredSize(rg.Rows())) {
 		if err := s.flush(ctx, !endsFile); err != nil {
 			return err
 		}

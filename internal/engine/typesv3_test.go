@@ -197,7 +197,7 @@ func TestRewrite_NestedV3Types(t *testing.T) {
 				}
 
 				o := planner.Options{RewriteAll: true}
-				if strings.HasPrefix(name, "geo") && container == "list" || name == "variant" && container != "struct" { // iceberg-go cannot read it.
+				if (strings.HasPrefix(name, "geo") && container == "list") || (name == "variant" && container != "struct") { // iceberg-go cannot read it.
 					assert.EqualValues(t, 14, e.compact(o, Options{}).results[0].RowsOut)
 					return
 				}

@@ -156,7 +156,7 @@ func confirmDead(ctx context.Context, current *table.Table, recorded []string) (
 		return nil, err
 	}
 	return slices.DeleteFunc(recorded, func(path string) bool {
-		return refs.contains(path) || tablepath.IsUnderAny(path, []string{current.Location()}) && !hasIcebergExtension(path)
+		return refs.contains(path) || (tablepath.IsUnderAny(path, []string{current.Location()}) && !hasIcebergExtension(path))
 	}), nil
 }
 

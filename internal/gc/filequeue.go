@@ -110,7 +110,7 @@ func (q *fileQueue) chunks(include func(path string) bool) iter.Seq[fileSizes] {
 			if include(f.Path) {
 				chunk[f.Path] = f.Bytes
 			}
-			if len(chunk) == maxUnpackedFiles || remaining == 0 && len(chunk) > 0 {
+			if len(chunk) == maxUnpackedFiles || (remaining == 0 && len(chunk) > 0) {
 				if !yield(chunk) {
 					return
 				}

@@ -190,7 +190,7 @@ func orphanFile(o store.Object) result.OrphanFile {
 // Directories of partition fields with such names are not hidden.
 func (l *listing) isHidden(relative string) bool {
 	for part := range strings.SplitSeq(relative, "/") {
-		if part == "" || part[0] != '_' && part[0] != '.' {
+		if part == "" || (part[0] != '_' && part[0] != '.') {
 			continue
 		}
 		if !slices.ContainsFunc(l.partitionPrefixes, func(f string) bool { return strings.HasPrefix(part, f) }) {

@@ -55,7 +55,7 @@ func (v *loggedVersion) decode(document []byte) error {
 	if err := metadatajson.Decode(document, v); err != nil {
 		return err
 	}
-	hasValidUUID := uuid.Validate(v.UUID) == nil || v.UUID == "" && v.Format == 1
+	hasValidUUID := uuid.Validate(v.UUID) == nil || (v.UUID == "" && v.Format == 1)
 	if v.Format == 0 || !hasValidUUID {
 		return fmt.Errorf("format-version is %d and table-uuid is %q", v.Format, v.UUID)
 	}

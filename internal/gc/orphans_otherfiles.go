@@ -26,7 +26,7 @@ func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	writePaths := slices.DeleteFunc(tablepath.WritePaths(tbl.Properties()), coversLocation)
 	writeDirs := slices.Concat([]string{location + "/data", location + "/metadata"}, writePaths, locations)
 	return func(file string) bool {
-		return metadatafile.IsName(file) || tablepath.IsUnderAny(file, writeDirs) && hasIcebergExtension(file)
+		return metadatafile.IsName(file) || (tablepath.IsUnderAny(file, writeDirs) && hasIcebergExtension(file))
 	}
 }
 

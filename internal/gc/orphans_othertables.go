@@ -50,7 +50,7 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	isIdle := func(p *ownership.Predecessor) bool { return l.isOld(p.Metadata[0]) }
 	hasDeclared := slices.ContainsFunc(predecessors, func(p *ownership.Predecessor) bool { return p.IsDeclared })
 	hasGaps := false
-	if mayTrash := hasDeclared || s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle); mayTrash && !s.isEstimate() {
+	if mayTrash := hasDeclared || (s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle)); mayTrash && !s.isEstimate() {
 		for _, scope := range []ownership.Scope{ownership.Nearest, ownership.Complete, ownership.Fresh} {
 			if scope == ownership.Fresh && hasGaps && !hasDeclared {
 				break
@@ -66,7 +66,7 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	var kept result.DroppedTables
 	var versions []*metadatafile.Outline
 	for _, p := range predecessors {
-		isDropped := p.IsDeclared || s.opts.TrashDroppedTables && isIdle(p) && !hasGaps
+		isDropped := p.IsDeclared || (s.opts.TrashDroppedTables && isIdle(p) && !hasGaps)
 		if p.IsEmpty && !isDropped {
 			continue // Its metadata file stays, because a catalog may point at it.
 		}

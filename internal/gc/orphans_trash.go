@@ -15,7 +15,7 @@ import (
 
 // IsReady reports whether DeleteBatch has files to delete without another call to Stage.
 func (s *Orphans) IsReady() bool {
-	return len(s.batch) > 0 || s.opts.GracePeriod == 0 && s.orphans.count > 0
+	return len(s.batch) > 0 || (s.opts.GracePeriod == 0 && s.orphans.count > 0)
 }
 
 // NeedsStaging reports whether orphans remain that Stage must copy before DeleteBatch can continue.

@@ -248,7 +248,7 @@ func (h Health) writePartitions(p *textLayout) {
 	}
 	p.addLine("partitions", "%s", text)
 	for _, partition := range h.Partitions.Worst {
-		if partition.Name == "" || partition.SmallFiles == 0 && partition.ScanCost < 1.1 {
+		if partition.Name == "" || (partition.SmallFiles == 0 && partition.ScanCost < 1.1) {
 			continue
 		}
 		p.addLine("  "+partition.Name, "%s, %s; %s small; estimated scan cost %.1f",

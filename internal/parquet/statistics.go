@@ -62,7 +62,7 @@ func UUIDBoundsAreAmbiguous(lower, upper []byte) bool {
 	if len(lower) != size || len(upper) != size {
 		return false
 	}
-	return (lower[0]^upper[0])&sign != 0 || bytes.Equal(lower[:half], upper[:half]) && (lower[half]^upper[half])&sign != 0
+	return (lower[0]^upper[0])&sign != 0 || (bytes.Equal(lower[:half], upper[:half]) && (lower[half]^upper[half])&sign != 0)
 }
 
 // NewSummary returns a summary without nulls that holds copies of exact, valid bounds.

@@ -89,7 +89,7 @@ func (b *treeBuilder) readChildren(parent *Node, depth int) error {
 		}
 
 		switch {
-		case n.IsLeaf() && (*n.Type < Boolean || *n.Type > FixedLenByteArray || *n.Type == FixedLenByteArray && n.TypeLength <= 0):
+		case n.IsLeaf() && (*n.Type < Boolean || *n.Type > FixedLenByteArray || (*n.Type == FixedLenByteArray && n.TypeLength <= 0)):
 			return fmt.Errorf("%w: column %s has an invalid physical type", ErrCorrupt, n.Name)
 		case n.IsLeaf():
 			b.leaves++

@@ -127,7 +127,7 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 	if b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale) {
 		// The deletes can outlive the rewrite, but they cannot reference its outputs.
 		for _, e := range data {
-			b.marked[e] = e.Sequence < newest || e.Sequence == newest && !isOutput(e)
+			b.marked[e] = e.Sequence < newest || (e.Sequence == newest && !isOutput(e))
 		}
 	}
 }

@@ -161,7 +161,7 @@ func NextConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage) []snapshot.
 	files := NewConversion(tbl, p, c, nil).Files
 	for i, f := range files {
 		rowsLeft -= f.Data.Count()
-		if i == maxConversionFiles || i > 0 && rowsLeft < 0 {
+		if i == maxConversionFiles || (i > 0 && rowsLeft < 0) {
 			return files[:i]
 		}
 	}

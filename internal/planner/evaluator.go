@@ -58,7 +58,7 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	v.highestRatio = max(v.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
-	m.tooManyDeletes = tooMany || backlog || deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+	m.tooManyDeletes = tooMany || backlog || (deleted > 0 && deleteRatio >= o.DeleteRatioThreshold)
 
 	m.lacksLayout = m.small && lacksOrder(e, v.sorting) && !v.hasOwnRange(e)
 
@@ -125,7 +125,7 @@ func (v *evaluator) closestDeleteRatio() (ratio, threshold float64) {
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.
 func (v *evaluator) isCandidate(e *snapshot.Entry, m mark) bool {
-	return v.options.RewriteAll || v.options.hasWrongSize(e) || m.small && m.lacksLayout || m.tooManyDeletes || m.longRowGroups
+	return v.options.RewriteAll || v.options.hasWrongSize(e) || (m.small && m.lacksLayout) || m.tooManyDeletes || m.longRowGroups
 }
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {

@@ -171,7 +171,7 @@ func (g Group) pays() bool {
 
 // mergesOverlap reports whether the group is rewritten because its files overlap.
 func (g Group) mergesOverlap() bool {
-	return g.options.RewriteAll && len(g.Sorting.Keys) > 0 || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).overlaps })
+	return (g.options.RewriteAll && len(g.Sorting.Keys) > 0) || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).overlaps })
 }
 
 // pack splits the files, in order, into runs of at most limit bytes. The runs are balanced to avoid
@@ -184,7 +184,7 @@ func (g Group) pack(limit int64) (runs [][]snapshot.File) {
 	size := int64(0)
 	for i, f := range g.Files {
 		bytes := f.Data.FileSizeBytes()
-		if i > from && (size+bytes > limit || size+bytes/2 >= even && size > 0) {
+		if i > from && (size+bytes > limit || (size+bytes/2 >= even && size > 0)) {
 			runs = append(runs, g.Files[from:i:i])
 			from = i
 			size = 0

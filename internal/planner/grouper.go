@@ -121,9 +121,9 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		selected := p.files.isCandidate(e, m)
 		keepsSpec := p.Snapshot.UpsertsUse(e.Spec()) || r.coarseSpecs[e.Spec()]
 		oldSpec := e.Spec() != p.specID && !keepsSpec
-		hasOrder := len(p.Request.Sorting.Keys) > 0 || isOutput(e) && p.Request.Observed[e.Scope()] != 0
+		hasOrder := len(p.Request.Sorting.Keys) > 0 || (isOutput(e) && p.Request.Observed[e.Scope()] != 0)
 		overlaps := !selected && r.options.MaxOverlap > 0 && hasOrder && !oldSpec
-		if !selected && !overlaps || !p.Snapshot.Matches(e) {
+		if (!selected && !overlaps) || !p.Snapshot.Matches(e) {
 			continue
 		}
 		limitation, reason := p.files.skipReason(f)

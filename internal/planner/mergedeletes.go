@@ -190,7 +190,7 @@ func (m *mergeSelector) positionMerges() (out []*PartitionDeletes) {
 		if len(all.Data) == 0 || !m.canMergePositions(all) {
 			continue
 		}
-		if merges := m.selectPositions(all); m.eager || m.isSelected(all.Data) && m.isWorthwhile(merges) {
+		if merges := m.selectPositions(all); m.eager || (m.isSelected(all.Data) && m.isWorthwhile(merges)) {
 			out = append(out, merges...)
 		}
 	}

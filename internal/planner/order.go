@@ -36,7 +36,7 @@ func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
 func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
 	return slices.ContainsFunc(data, func(e *snapshot.Entry) bool {
 		s := p.files.commits[e.SnapshotID]
-		return p.Snapshot.HasDeletes(e) || s != nil && history.MayDeleteRows(s) && history.MayRemoveFiles(s)
+		return p.Snapshot.HasDeletes(e) || (s != nil && history.MayDeleteRows(s) && history.MayRemoveFiles(s))
 	})
 }
 

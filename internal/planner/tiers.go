@@ -55,7 +55,7 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 		// Late rows must not rewrite the whole partition day after day. It settles once, which the name of
 		// the output records, and never for a trickle.
 		isTrickle := otherRows < largest.File.Count()/trickleDivisor
-		g.settles = isNeglected || !isSettled(largest) && !isTrickle
+		g.settles = isNeglected || (!isSettled(largest) && !isTrickle)
 	}
 	if isNeglected || g.settles {
 		return Postponed{}

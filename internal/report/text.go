@@ -111,7 +111,7 @@ func isNotable(s result.Step) bool {
 
 // hasProblems reports whether a step has more to show than its status.
 func hasProblems(s result.Step) bool {
-	found := s.Repair != nil || s.Expire != nil && s.Expire.Skipped != ""
+	found := s.Repair != nil || (s.Expire != nil && s.Expire.Skipped != "")
 	writeProblems(func(string, string, ...any) { found = true }, s)
 	return found
 }
@@ -135,7 +135,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
 
 	for _, s := range t.Steps {
-		isRoutine := s.Code == result.StepDisabled || t.FoundNoWork() && s.Status == outcome.NothingToDo && !isNotable(s)
+		isRoutine := s.Code == result.StepDisabled || (t.FoundNoWork() && s.Status == outcome.NothingToDo && !isNotable(s))
 		if isRoutine && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
 			continue
 		}
@@ -144,7 +144,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 			detail("branch", "%s", s.Branch)
 		}
 		// The summary of a manifest merge already states its plan.
-		if opts.Verbose || isOnlyTable && s.Status == outcome.Planned && s.Manifests == nil {
+		if opts.Verbose || (isOnlyTable && s.Status == outcome.Planned && s.Manifests == nil) {
 			writeDetails(detail, s)
 		}
 		if opts.Verbose && s.Plan != nil {

@@ -144,7 +144,7 @@ func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_
 	if t.IsScheduled() { // Other commands write nothing to an idle table.
 		t.beginAttempt(ctx, unfinished)
 	}
-	if t.ValidateProperties(op.Traits().Name) != nil || op.Traits().Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory) {
+	if t.ValidateProperties(op.Traits().Name) != nil || (op.Traits().Precheck != ReadsMetadata && !t.ManifestsFit(ctx, memory)) {
 		return result.Step{}, false
 	}
 

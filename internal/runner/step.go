@@ -127,7 +127,7 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 // wasDroppedDuringStep reports whether a step's error is moot, because the table was dropped or created again. A
 // table that the command names must still exist.
 func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
-	if stepErr == nil || errors.Is(stepErr, outcome.ErrIntegrity) || t.named && t.explicit {
+	if stepErr == nil || errors.Is(stepErr, outcome.ErrIntegrity) || (t.named && t.explicit) {
 		return false
 	}
 	current, err := t.Runner.Catalog.LoadTable(ctx, t.Table.Identifier())

@@ -85,7 +85,7 @@ func compareBound(typ iceberg.Type, bound []byte, v any) (order int, valid bool)
 		return 0, false
 	}
 	f, isFloat := decoded.(float64)
-	if decoded == v || isFloat && math.IsNaN(f) || typ == iceberg.PrimitiveTypes.UUID {
+	if decoded == v || (isFloat && math.IsNaN(f)) || typ == iceberg.PrimitiveTypes.UUID {
 		return 0, true
 	}
 	return Compare(decoded, v), true

@@ -49,7 +49,7 @@ func (f *FS) Copy(c Copy) error {
 	if f.prefixOf(c.From) == f.prefixOf(c.To) {
 		// A bucket policy or a remote signer may permit reads and writes, but no server-side copies.
 		err := b.Copy(f.ctx, c)
-		isDenied := IsUnsigned(err) || HTTPStatus(err) == http.StatusForbidden && !errors.Is(err, ErrArchived) && !IsFull(err)
+		isDenied := IsUnsigned(err) || (HTTPStatus(err) == http.StatusForbidden && !errors.Is(err, ErrArchived) && !IsFull(err))
 		if !isDenied && !errors.Is(err, ErrNotCopied) {
 			return PathError("copy", c.From, err)
 		}
@@ -118,7 +118,7 @@ func (f *FS) transferRange(w Writer, path, version string, off, n int64) error {
 
 func isSameStore(from, to string) bool {
 	a, b := SchemeOf(from), SchemeOf(to)
-	return a == b || isS3(a) && isS3(b) || IsLocal(from) && IsLocal(to)
+	return a == b || (isS3(a) && isS3(b)) || (IsLocal(from) && IsLocal(to))
 }
 
 // CopyInParts copies the current version of an object with Writer.CopyRange.

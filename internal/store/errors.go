@@ -142,14 +142,14 @@ func CannotList(err error) bool {
 func CannotConnect(err error) bool {
 	_, isLookupError := errors.AsType[*net.DNSError](err)
 	op, isNetworkError := errors.AsType[*net.OpError](err)
-	return isLookupError || isNetworkError && op.Op == "dial"
+	return isLookupError || (isNetworkError && op.Op == "dial")
 }
 
 // IsStoreWideError reports whether err affects the whole object store rather than one object. That is the
 // case if it is unreachable or failing, or if the endpoint, bucket, region or credentials are wrong.
 func IsStoreWideError(err error) bool {
 	storageErr, ok := errors.AsType[*Error](err)
-	return ok && storageErr.StoreWide || HTTPStatus(err) >= http.StatusInternalServerError
+	return (ok && storageErr.StoreWide) || HTTPStatus(err) >= http.StatusInternalServerError
 }
 
 // IsMisconfigured reports whether err is a store-wide error that a retry cannot fix: the bucket does not

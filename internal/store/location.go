@@ -111,12 +111,12 @@ func NewDirectory(location string) (d Directory) {
 
 // IsIn reports whether d is parent or is inside it.
 func (d Directory) IsIn(parent Directory) bool {
-	return parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled) || parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
+	return (parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled)) || (parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved))
 }
 
 // MayBeIn is like IsIn, but also ignores URL escapes.
 func (d Directory) MayBeIn(parent Directory) bool {
-	return d.IsIn(parent) || parent.unescaped != "" && strings.HasPrefix(d.unescaped, parent.unescaped)
+	return d.IsIn(parent) || (parent.unescaped != "" && strings.HasPrefix(d.unescaped, parent.unescaped))
 }
 
 // Unescape returns a path as a client that treats it as a URL sees it. A path that is no valid URL is unchanged.

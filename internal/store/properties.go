@@ -105,7 +105,7 @@ func TokensNeedRenewal(props map[string]string, receivedAt time.Time) bool {
 	hasTokens := false
 	for key, value := range props {
 		if key == PropGoogleExpiresAt || key == propExpirationTime || strings.HasPrefix(key, propAzureExpiresAt) {
-			if at := ParseUnixMilli(value); expiresAt.IsZero() || !at.IsZero() && at.Before(expiresAt) {
+			if at := ParseUnixMilli(value); expiresAt.IsZero() || (!at.IsZero() && at.Before(expiresAt)) {
 				expiresAt = at
 			}
 		}

@@ -257,7 +257,7 @@ func TestS3Write_ServerSideEncryption(t *testing.T) {
 
 			creations := 0
 			for _, r := range proxy.Requests() {
-				if r.Method == http.MethodPut && !r.Query.Has("partNumber") || r.Query.Has("uploads") {
+				if (r.Method == http.MethodPut && !r.Query.Has("partNumber")) || r.Query.Has("uploads") {
 					creations++
 					require.Equal(t, want[0], r.Header.Get(encryption), "%s %s", r.Method, r.Path)
 					require.Equal(t, want[1], r.Header.Get(encryption+"-Aws-Kms-Key-Id"))

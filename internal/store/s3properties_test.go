@@ -19,7 +19,7 @@ func TestS3Properties_ApplyToNewObjects(t *testing.T) {
 
 	var methods []string
 	for _, r := range proxy.Requests() {
-		if r.Method == http.MethodPut && !r.Query.Has("partNumber") || r.Query.Has("uploads") {
+		if (r.Method == http.MethodPut && !r.Query.Has("partNumber")) || r.Query.Has("uploads") {
 			methods = append(methods, r.Method)
 			require.Equal(t, "REDUCED_REDUNDANCY", r.Header.Get("X-Amz-Storage-Class"))
 			require.Equal(t, "bucket-owner-full-control", r.Header.Get("X-Amz-Acl"))

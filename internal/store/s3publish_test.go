@@ -16,8 +16,8 @@ import (
 // isPublishRequest reports whether r makes an object visible: a single PUT or the completion of a
 // multipart upload.
 func isPublishRequest(r *http.Request) bool {
-	return r.Method == http.MethodPut && !r.URL.Query().Has("partNumber") ||
-		r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
+	return (r.Method == http.MethodPut && !r.URL.Query().Has("partNumber")) ||
+		(r.Method == http.MethodPost && r.URL.Query().Has("uploadId"))
 }
 
 var publishSizes = map[string]int{"a single PUT": 1000, "a multipart upload": 11 * mib}

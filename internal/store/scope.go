@@ -46,7 +46,7 @@ func (f *FS) CheckScope(location string) error {
 	for _, dir := range f.scope {
 		dirRoot, dirKey := SplitLocation(absolute(dir))
 		dirKey = strings.TrimRight(dirKey, "/")
-		if dir == "" || root != dirRoot || dirKey != "" && !strings.HasPrefix(key+"/", dirKey+"/") {
+		if dir == "" || root != dirRoot || (dirKey != "" && !strings.HasPrefix(key+"/", dirKey+"/")) {
 			continue
 		}
 

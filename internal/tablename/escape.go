@@ -26,7 +26,7 @@ func Escape(s string) string {
 }
 
 func needsEscape(r rune) bool {
-	return unicode.IsControl(r) || !unicode.IsPrint(r) && r != utf8.RuneError
+	return unicode.IsControl(r) || (!unicode.IsPrint(r) && r != utf8.RuneError)
 }
 
 // EscapeMultiline is like Escape, but preserves line breaks. Use it for multiline strings, such as errors

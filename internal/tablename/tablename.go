@@ -48,7 +48,7 @@ func Parse(arg string) ([]string, error) {
 		case inQuotes && ch == '"' && i+1 < len(arg) && arg[i+1] == '"':
 			part.WriteByte('"')
 			i++
-		case ch == '"' && (inQuotes || part.Len() == 0 && !wasQuoted):
+		case ch == '"' && (inQuotes || (part.Len() == 0 && !wasQuoted)):
 			inQuotes = !inQuotes
 			wasQuoted = true
 		case ch < ' ' || ch == 0x7f:

@@ -116,7 +116,7 @@ func (p *purge) scan(ctx context.Context) error {
 func (p *purge) isDue(r run, modified, now time.Time) bool {
 	hasAge := !modified.IsZero() && !now.IsZero()
 	age := min(now.Sub(r.started), now.Sub(modified))
-	return p.opts.All || hasAge && age >= cmp.Or(r.gracePeriod, p.opts.GracePeriod)
+	return p.opts.All || (hasAge && age >= cmp.Or(r.gracePeriod, p.opts.GracePeriod))
 }
 
 // countNeeded counts the files that the table references and lacks. A writer can commit a file after it was

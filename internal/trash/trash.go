@@ -206,7 +206,7 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	if err == nil && !readOnly {
 		err = storage.WriteFile(probe, nil)
 	}
-	if store.CannotList(err) && !store.IsMisconfigured(err) || errors.Is(err, syscall.ENOTDIR) || store.IsFull(err) {
+	if (store.CannotList(err) && !store.IsMisconfigured(err)) || errors.Is(err, syscall.ENOTDIR) || store.IsFull(err) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	if readOnly {

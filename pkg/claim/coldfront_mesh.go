@@ -61,7 +61,7 @@ func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMe
 	if err := conn.QueryRow(ctx, "SELECT count(*) FROM spock.node").Scan(&nodes); err != nil {
 		return m, fmt.Errorf("count nodes of the mesh at PostgreSQL %s: %w", s.address, err)
 	}
-	if nodes > 1 || nodes == 1 && !m.beta {
+	if nodes > 1 || (nodes == 1 && !m.beta) {
 		return m, &SetupError{What: "the server is a Spock node, but ColdFront's mesh settings are empty", Where: s.address, Hint: fix}
 	}
 	return m, nil

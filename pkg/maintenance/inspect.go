@@ -309,7 +309,7 @@ func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
 	isDue := h.Compaction.FilesAfter < h.Compaction.FilesBefore
 	hasOtherWork := d.PositionFiles+d.Vectors+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
 	hasOrder := h.Sort.OrderID != table.UnsortedSortOrderID || p.SortOrder != "" || p.ClusterBy != ""
-	return isDue || !hasOtherWork && !hasOrder
+	return isDue || (!hasOtherWork && !hasOrder)
 }
 
 // estimateCompaction predicts the compact step from the counts of small files.

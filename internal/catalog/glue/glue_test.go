@@ -78,7 +78,7 @@ func (g *fakeGlue) serveTables(w http.ResponseWriter, call string, input map[str
 	case "GetTables":
 		output["TableList"] = slices.Collect(maps.Values(g.tables))
 	case "GetTable":
-		if input["DatabaseName"] != "n" && !g.hasLink || g.tables[input["Name"]] == nil {
+		if (input["DatabaseName"] != "n" && !g.hasLink) || g.tables[input["Name"]] == nil {
 			glueFault(400, "EntityNotFoundException")(w)
 			return
 		}

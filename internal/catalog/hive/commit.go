@@ -101,7 +101,7 @@ func (s swapAttempt) send(ctx context.Context, lock *tableLock) error {
 
 	// An alter replaces the whole entry, so it must start from the latest owner and parameters.
 	current, err := getIcebergTable(ctx, conn, s.attempt.Ident)
-	if errors.Is(err, icecat.ErrNoSuchTable) || err == nil && current.location() != s.base.location() {
+	if errors.Is(err, icecat.ErrNoSuchTable) || (err == nil && current.location() != s.base.location()) {
 		return catalog.MovedError(s.base.location())
 	}
 	if err != nil {

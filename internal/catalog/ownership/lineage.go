@@ -195,7 +195,7 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 	// A version hint points only to a committed version.
 	base := v.Base()
 	predatesHistory := v.UpdatedMs <= l.oldestLinkedMs
-	if WasCommittedElsewhere(base, l.ancestors[VersionKey(base.MetadataFile)], l.oldestLinkedMs) || l.hints.leadTo(v.Path) && !predatesHistory {
+	if WasCommittedElsewhere(base, l.ancestors[VersionKey(base.MetadataFile)], l.oldestLinkedMs) || (l.hints.leadTo(v.Path) && !predatesHistory) {
 		return l.divergedError(v)
 	}
 

@@ -103,8 +103,8 @@ func (p delegationPolicy) neededFor(location string) bool {
 // load a table but not receive credentials. Other failures do not count: a table's owner could provoke them
 // to obtain the job's own identity.
 func isVendingRejected(err error) bool {
-	return errors.Is(err, icerest.ErrBadRequest) && strings.Contains(err.Error(), "Credential vending was requested") ||
-		errors.Is(err, icerest.ErrForbidden) && strings.Contains(err.Error(), "LOAD_TABLE_WITH_READ_DELEGATION")
+	return (errors.Is(err, icerest.ErrBadRequest) && strings.Contains(err.Error(), "Credential vending was requested")) ||
+		(errors.Is(err, icerest.ErrForbidden) && strings.Contains(err.Error(), "LOAD_TABLE_WITH_READ_DELEGATION"))
 }
 
 type delegationKey struct{}

@@ -43,7 +43,7 @@ func newTLSPolicy(o catalog.Options) tlsPolicy {
 
 // check returns errDowngrade if credentials must not be sent to target.
 func (p tlsPolicy) check(target *url.URL, forToken bool) error {
-	requiresTLS := p.catalog || forToken && p.tokenServer
+	requiresTLS := p.catalog || (forToken && p.tokenServer)
 	if !requiresTLS || target.Scheme != "http" || slices.Contains(p.plainHosts, strings.ToLower(target.Host)) {
 		return nil
 	}

@@ -89,7 +89,7 @@ func testNamesResolve(t *testing.T, lake *testenv.Lake, prefix string, names []s
 	}
 	for _, name := range names {
 		add(lake.Namespace, name)
-		if strings.ContainsAny(name, "/") || name == ".." || prefix == "" && strings.Contains(name, ".") {
+		if strings.ContainsAny(name, "/") || name == ".." || (prefix == "" && strings.Contains(name, ".")) {
 			continue // In a namespace, iceberg-go rejects "/" and "..", and "." is the reference server's separator.
 		}
 		require.NoError(t, c.Client().CreateNamespace(ctx, table.Identifier{lake.Namespace, name}, nil))

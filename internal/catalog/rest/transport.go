@@ -76,7 +76,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 
 	t.lastHeaders.Store(&req.Header)
-	if a != nil || req.Method != http.MethodGet && req.Method != http.MethodHead {
+	if a != nil || (req.Method != http.MethodGet && req.Method != http.MethodHead) {
 		return t.sendWrite(a, req)
 	}
 

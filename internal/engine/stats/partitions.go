@@ -252,7 +252,7 @@ func (p *partitionCollector) appendRow(b *array.RecordBuilder, columns []iceberg
 	}
 
 	for i, f := range columns[1:] {
-		unknown := f.ID == totalRecords || (f.ID == updatedAt || f.ID == updatedSnapshotID) && row.counts[updatedSnapshotID] == 0
+		unknown := f.ID == totalRecords || ((f.ID == updatedAt || f.ID == updatedSnapshotID) && row.counts[updatedSnapshotID] == 0)
 		switch b := b.Field(i + 1).(type) {
 		case *array.Int32Builder:
 			b.Append(int32(row.counts[f.ID]))

@@ -57,7 +57,7 @@ func (e *Evaluator) admitsFile(df iceberg.DataFile) bool {
 	if admits, isSupported := e.partitions[df.SpecID()]; isSupported && !admits(partitionRanges(df)) {
 		return false
 	}
-	return df.ContentType() != iceberg.EntryContentData || df.Count() != 0 && e.columns(columnRanges(df))
+	return df.ContentType() != iceberg.EntryContentData || (df.Count() != 0 && e.columns(columnRanges(df)))
 }
 
 // testField tests a predicate against the range of its own field.

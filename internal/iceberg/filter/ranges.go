@@ -83,7 +83,7 @@ func summaryRanges(m iceberg.ManifestFile, spec iceberg.PartitionSpec) ranges {
 // UUIDs as signed numbers.
 func decodeRange(typ iceberg.Type, lower, upper []byte) valueRange {
 	r := valueRange{lower: decodeBound(typ, lower), upper: decodeBound(typ, upper)}
-	if order, known := compare(r.lower, r.upper); isNaN(r.lower) || isNaN(r.upper) || known && order > 0 {
+	if order, known := compare(r.lower, r.upper); isNaN(r.lower) || isNaN(r.upper) || (known && order > 0) {
 		return valueRange{}
 	}
 	return r
@@ -131,10 +131,10 @@ func (r valueRange) admits(op iceberg.Operation, operands []any) bool {
 	switch op {
 	case iceberg.OpLT, iceberg.OpLTEQ:
 		order, known := compare(r.lower, operands[0])
-		return !known || order < 0 || order == 0 && op == iceberg.OpLTEQ
+		return !known || order < 0 || (order == 0 && op == iceberg.OpLTEQ)
 	case iceberg.OpGT, iceberg.OpGTEQ:
 		order, known := compare(r.upper, operands[0])
-		return !known || order > 0 || order == 0 && op == iceberg.OpGTEQ
+		return !known || order > 0 || (order == 0 && op == iceberg.OpGTEQ)
 	case iceberg.OpEQ, iceberg.OpIn:
 		return slices.ContainsFunc(operands, r.mayContain)
 	case iceberg.OpStartsWith:

@@ -80,7 +80,7 @@ func (c Commits) MayContinue(parent, child *table.Snapshot) bool {
 	mayBePart := func(s *table.Snapshot) bool {
 		return hasOperation(s, table.OpAppend, table.OpDelete, table.OpOverwrite) && s.Summary.Properties["iceberg-version"] == ""
 	}
-	return c.Continues(parent, child) || isUnlogged && mayBePart(parent) && mayBePart(child)
+	return c.Continues(parent, child) || (isUnlogged && mayBePart(parent) && mayBePart(child))
 }
 
 // Complete returns the IDs of the selected snapshots, and of the others that may belong to the same commits.

@@ -65,7 +65,7 @@ func RowPreservingAncestry(meta table.Metadata, head *table.Snapshot) iter.Seq2[
 		var child *table.Snapshot
 		rowsAdded := false
 		for s := range Ancestry(meta, head) {
-			if child != nil && !keepsRowsOf(child.Summary, s.Summary) || !yield(s, rowsAdded) {
+			if (child != nil && !keepsRowsOf(child.Summary, s.Summary)) || !yield(s, rowsAdded) {
 				return
 			}
 			child = s
@@ -83,7 +83,7 @@ func keepsRowsOf(child, parent *table.Summary) bool {
 
 	const records = "total-records"
 	sameCount := child.Properties[records] != "" && child.Properties[records] == parent.Properties[records]
-	return child.Operation == table.OpAppend || PreservesRows(child) && sameCount
+	return child.Operation == table.OpAppend || (PreservesRows(child) && sameCount)
 }
 
 // Engine returns the name of the engine that wrote a snapshot, according to its summary.
@@ -154,7 +154,7 @@ func MayDeleteRows(s *table.Snapshot) bool { return !hasOperation(s, table.OpApp
 // MayReplaceRows reports whether a snapshot may remove rows of its parent, with their files or by position. It excludes
 // the upserts of streaming writers, which add equality deletes to every commit.
 func MayReplaceRows(s *table.Snapshot) bool {
-	return MayRemoveFiles(s) || s.Summary.Operation != table.OpAppend && Count(s, "added-equality-delete-files") == 0
+	return MayRemoveFiles(s) || (s.Summary.Operation != table.OpAppend && Count(s, "added-equality-delete-files") == 0)
 }
 
 // MayRemoveFiles reports whether a snapshot may lack files of its parent. Some writers record nothing

@@ -188,7 +188,7 @@ func (d *decoder) inherit() error {
 	file := d.file
 
 	d.snapshotID = cmp.Or(d.snapshotID, d.manifestSnapshotID)
-	if n := *d.manifestSequence; n == 0 || n != unassigned && status == iceberg.EntryStatusADDED {
+	if n := *d.manifestSequence; n == 0 || (n != unassigned && status == iceberg.EntryStatusADDED) {
 		d.sequence = cmp.Or(d.sequence, d.manifestSequence)
 		d.fileSequence = cmp.Or(d.fileSequence, d.manifestSequence)
 	}

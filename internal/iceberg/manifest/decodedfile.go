@@ -142,7 +142,7 @@ func fieldIDs(c *avrofile.Cursor) iter.Seq[int] {
 func lacksStatistics(df iceberg.DataFile) bool {
 	_, slim := df.(*slimFile)
 	f, decoded := df.(*decodedFile)
-	return slim || decoded && !f.complete
+	return slim || (decoded && !f.complete)
 }
 
 // statisticsOf returns the column sizes and the value, null and NaN counts of df, and its lower and

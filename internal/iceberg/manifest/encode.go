@@ -51,7 +51,7 @@ func (c *entryEncoder) encode(e *entry, df iceberg.DataFile) (_ []byte, err erro
 	}
 	const null, present = 0, 2 // encoded union branches
 	for kind, encoded := range f.metrics {
-		if encoded == nil || kind >= lowerBounds && !withBounds {
+		if encoded == nil || (kind >= lowerBounds && !withBounds) {
 			c.buffer = append(c.buffer, null)
 		} else {
 			c.buffer = append(append(c.buffer, present), encoded...)

@@ -189,7 +189,7 @@ func isStandardPartition(fields []field, sources []*avroField) bool {
 		}
 		want, err := avroType(f.typ)
 		sameType := err == nil && typeName(sources[i].typ) == typeName(want)
-		if sources[i].id != f.id || !sameType && !isDayStoredAsInt(f, sources[i]) {
+		if sources[i].id != f.id || (!sameType && !isDayStoredAsInt(f, sources[i])) {
 			return false
 		}
 	}

@@ -176,7 +176,7 @@ func collectValues(fields []field, files []iceberg.DataFile) []fieldValues {
 func (v fieldValues) overlaps(summary iceberg.FieldSummary) bool {
 	low := summaryBound(v.typ, summary.LowerBound)
 	high := summaryBound(v.typ, summary.UpperBound)
-	if low == nil || high == nil || v.null && summary.ContainsNull {
+	if low == nil || high == nil || (v.null && summary.ContainsNull) {
 		return true
 	}
 	i, _ := slices.BinarySearchFunc(v.sorted, low, scalar.Compare)

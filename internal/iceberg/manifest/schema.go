@@ -28,7 +28,7 @@ type column struct {
 func record(name string, version int, columns []column) object {
 	fields := []object{}
 	for _, c := range columns {
-		if version < c.from || c.to > 0 && version > c.to {
+		if version < c.from || (c.to > 0 && version > c.to) {
 			continue
 		}
 		definition := object{"name": c.name, "type": c.typ, "field-id": c.id}
@@ -248,7 +248,7 @@ func avroName(name string) string {
 	for i, r := range name {
 		digit := r >= '0' && r <= '9'
 		switch {
-		case r == '_' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || digit && i > 0:
+		case r == '_' || (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (digit && i > 0):
 			b.WriteRune(r)
 		case digit:
 			b.WriteString("_" + string(r))

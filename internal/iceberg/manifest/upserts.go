@@ -39,7 +39,7 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 	hasPrimaryKey := HasPrimaryKey(r.meta)
 	for s := range history.Ancestry(r.meta, r.meta.CurrentSnapshot()) {
 		oldest = s
-		if s.TimestampMs < sinceMs && len(commits) > 0 || len(commits) == limit {
+		if (s.TimestampMs < sinceMs && len(commits) > 0) || len(commits) == limit {
 			break
 		}
 		summary := history.Summary(s).Properties
@@ -110,7 +110,7 @@ func (r Reader) upsertOfLiveDeletes(ctx context.Context, oldestMs int64) (Upsert
 	head := r.meta.CurrentSnapshot()
 	u := Upsert{TimestampMs: oldestMs}
 	switch total := history.Summary(head).Properties.GetInt64("total-equality-deletes", -1); {
-	case total == 0 || total < 0 && len(r.meta.PartitionSpecs()) == 1 || r.meta.Version() == 1:
+	case total == 0 || (total < 0 && len(r.meta.PartitionSpecs()) == 1) || r.meta.Version() == 1:
 		return u, nil
 	case len(r.meta.PartitionSpecs()) == 1:
 		u.Specs = []int{r.meta.DefaultPartitionSpec()}

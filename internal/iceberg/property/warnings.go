@@ -85,7 +85,7 @@ func unsupportedEffect(props iceberg.Properties, key string) string {
 	}
 
 	for _, limit := range propertyLimits {
-		matches := key == limit.key || strings.HasSuffix(limit.key, ".") && strings.HasPrefix(key, limit.key)
+		matches := key == limit.key || (strings.HasSuffix(limit.key, ".") && strings.HasPrefix(key, limit.key))
 		if matches && !slices.Contains(strings.Fields(limit.honored), strings.ToLower(value)) {
 			return limit.effect
 		}

@@ -134,7 +134,7 @@ func FindCold(ctx context.Context, tbl *table.Table, o ColdOptions) (_ *Cold, ha
 
 	// Deletes also stay hot while they may apply to an active file, or have not been part of a full plan.
 	for _, i := range idle {
-		if m := others[i]; !manifest.HasDeletes(m) || found[i].newest < oldestActive && found[i].newest <= o.Sequence {
+		if m := others[i]; !manifest.HasDeletes(m) || (found[i].newest < oldestActive && found[i].newest <= o.Sequence) {
 			cold.Manifests[coldKey(m)] = found[i].summary
 			hasGrown = true
 		}

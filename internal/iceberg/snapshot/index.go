@@ -401,7 +401,7 @@ func (x *index) pruningKeepsDeletes() (bool, error) {
 				matching[h.partition] = true
 			case h.kind != kindData && x.mayApplyToPruned(h):
 				kept[h.partition] = true
-				global = global || h.kind == kindEquality && x.partitions[h.partition].unpartitioned
+				global = global || (h.kind == kindEquality && x.partitions[h.partition].unpartitioned)
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func (m model) applies(d, f modelFile) bool {
 	if d.kind == modelEquality {
 		return f.sequence < d.sequence && (d.partition == f.partition || d.partition.spec == 0)
 	}
-	if f.sequence > d.sequence || d.partition != f.partition || d.kind != modelPositions && d.targets[0] != f.path {
+	if f.sequence > d.sequence || d.partition != f.partition || (d.kind != modelPositions && d.targets[0] != f.path) {
 		return false
 	}
 	return d.kind == modelVector || !slices.ContainsFunc(m.deletes, func(v modelFile) bool { return v.kind == modelVector && m.applies(v, f) })

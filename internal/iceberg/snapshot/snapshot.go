@@ -377,7 +377,7 @@ func (s *Snapshot) findUnused(tbl *table.Table) error {
 		if specs.UnwritableReason(e.Spec()) != "" {
 			continue
 		}
-		unused := s.ineffective[e] || !applies[e] && !s.referencesLiveFile(e)
+		unused := s.ineffective[e] || (!applies[e] && !s.referencesLiveFile(e))
 		if unused && !e.Borrowed {
 			s.dangling = append(s.dangling, e)
 		}

@@ -173,7 +173,7 @@ func (s *Survey) nextBatch() (*batch, error) {
 // assign gives b up to count surveyed entries of its partitions, after the first skip.
 func (s *Survey) assign(b *batch, skip, count int) (taken int, err error) {
 	for h, err := range s.index.spill.headers(s.blocks...) {
-		if full := taken == count || b.sliced && len(b.watched) >= s.limit; full || err != nil {
+		if full := taken == count || (b.sliced && len(b.watched) >= s.limit); full || err != nil {
 			return taken, err
 		}
 		if !b.partitions.has(h.partition) {

@@ -51,7 +51,7 @@ const (
 func (s Sample) Observe() (column int, found bool) {
 	best, leastOverlap := unordered, 0.0
 	for c := range s.IsKey {
-		if preference, overlap := s.judge(c); preference > best || preference == best && overlap < leastOverlap {
+		if preference, overlap := s.judge(c); preference > best || (preference == best && overlap < leastOverlap) {
 			column = c
 			best, leastOverlap = preference, overlap
 		}
@@ -81,7 +81,7 @@ func (s Sample) judge(c int) (preference int, overlap float64) {
 
 	overlap = overlapping / all
 	switch {
-	case overlap > maxOverlappingKeys || overlap > maxOverlapping && !s.IsKey[c]:
+	case overlap > maxOverlappingKeys || (overlap > maxOverlapping && !s.IsKey[c]):
 		return unordered, overlap
 	case overlap > maxOverlapping:
 		return weaklyOrderedKey, overlap
@@ -106,7 +106,7 @@ func (s Sample) isClustered(c int) bool {
 		weight := older.Rows * newer.Rows
 		overlapping += weight
 		for other := range separated {
-			if newer.isBelow(older, other) || older.Sequence == newer.Sequence && older.isBelow(newer, other) {
+			if newer.isBelow(older, other) || (older.Sequence == newer.Sequence && older.isBelow(newer, other)) {
 				separated[other] += weight
 			}
 		}

@@ -174,7 +174,7 @@ func (p *page) hasValidHeader(leaf *node) bool {
 	if leaf.rep > 0 {
 		rows = bytes.Count(p.rep, []byte{0})
 	}
-	return p.Type != format.DataPageV2 || int(h.NumRows) == rows && h.NumNulls >= 0 && h.NumNulls <= h.NumValues
+	return p.Type != format.DataPageV2 || (int(h.NumRows) == rows && h.NumNulls >= 0 && h.NumNulls <= h.NumValues)
 }
 
 // claimsDictionaryOnly reports whether a reader would filter the chunk by its dictionary alone.

@@ -143,7 +143,7 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 			prefix = int(int32(d.prefixes[i]))
 		}
 		switch {
-		case prefix < 0 || prefix > len(previous) || suffix < 0 || suffix > len(src) || v.width > 0 && prefix+suffix != v.width:
+		case prefix < 0 || prefix > len(previous) || suffix < 0 || suffix > len(src) || (v.width > 0 && prefix+suffix != v.width):
 			return corruptf("invalid prefix length %d or suffix length %d", prefix, suffix)
 		case len(out)+prefix+suffix > limit:
 			return unsupportedf("the values of a page exceed %d bytes", limit)

@@ -66,7 +66,7 @@ func (m metrics) admitBounds(c *Column) bool {
 		return admitUUIDs(string(lower), string(upper), c.Min.(string), c.Max.(string))
 	}
 	return c.Min == nil ||
-		(!hasLower || scalar.IsLowerBound(c.Field.Type, lower, c.Min)) && (!hasUpper || scalar.IsUpperBound(c.Field.Type, upper, c.Max))
+		((!hasLower || scalar.IsLowerBound(c.Field.Type, lower, c.Min)) && (!hasUpper || scalar.IsUpperBound(c.Field.Type, upper, c.Max)))
 }
 
 // admitUUIDs compares only where signed and unsigned order agree, because Iceberg Java compares each half of
@@ -93,7 +93,7 @@ func (m metrics) compareCounts(c *Column, leaf *node) (isWrong, hidesRows bool) 
 
 	// Writers disagree on how to count the entries of a null struct or an empty list.
 	if isNested := leaf.path != leaf.Name; isNested {
-		hidesRows = claimsNone(m.nans, c.NaNs) || claimsAll(m.nulls, c.Nulls) && c.Nulls < c.Values && m.values[id] > 0
+		hidesRows = claimsNone(m.nans, c.NaNs) || (claimsAll(m.nulls, c.Nulls) && c.Nulls < c.Values && m.values[id] > 0)
 		return hidesRows, hidesRows
 	}
 	isWrong = differs(m.values, c.Values) || differs(m.nulls, c.Nulls) || differs(m.nans, c.NaNs)
@@ -174,7 +174,7 @@ func (p *partitionValue) admits(source any) bool {
 
 	// Iceberg Java before 0.11 rounded times before 1970 up, and readers still allow for that.
 	_, isTime := p.Transform.(iceberg.TimeTransform)
-	if n, _ := want.(int64); want == nil || isTime && n < 0 && p.value == n+1 {
+	if n, _ := want.(int64); want == nil || (isTime && n < 0 && p.value == n+1) {
 		return true
 	}
 	return want == p.value || scalar.Compare(want, p.value) == 0

@@ -88,7 +88,7 @@ func (p *projection) fillValue(e Entry) (any, error) {
 		}
 	}
 	fill, isValid := scalar.FromJSON(p.field.Type, p.field.InitialDefault)
-	if !isValid || fill != nil && scalar.Normalize(fill) == nil {
+	if !isValid || (fill != nil && scalar.Normalize(fill) == nil) {
 		return nil, unsupportedf("the initial default of column %s", p.field.Name)
 	}
 	return scalar.Normalize(fill), nil

@@ -52,7 +52,7 @@ func (c *fileCheck) checkOrders(ctx context.Context) error {
 	}
 
 	for i, o := range orders {
-		if o.isMisordered || i > 0 && compareRows(promised, orders[i-1].last, o.first) > 0 {
+		if o.isMisordered || (i > 0 && compareRows(promised, orders[i-1].last, o.first) > 0) {
 			c.add(Mismatch{Subject: SortOrder, Detail: "sort order", HidesRows: true})
 		}
 	}

@@ -130,7 +130,7 @@ func (f *File) openChunk(g *rowGroup, leaf *node) (_ *chunkReader, err error) {
 	switch m := &chunk.Meta; {
 	case chunk.FilePath != "":
 		return nil, unsupportedf("column data in another file")
-	case m.Type != leaf.Type.V || leaf.width() <= 0 && m.Type != format.ByteArray:
+	case m.Type != leaf.Type.V || (leaf.width() <= 0 && m.Type != format.ByteArray):
 		return nil, corruptf("invalid physical type")
 	case m.start() < int64(len(magic)) || m.Size < 0 || m.Size > f.footerAt-m.start():
 		return nil, corruptf("invalid column chunk (size %d, offset %d)", m.Size, m.start())
@@ -215,13 +215,13 @@ func (r *chunkReader) splitPages(raw []byte) error {
 		raw = raw[p.size:]
 		offset += int64(p.size)
 
-		isData := p.Type == format.DataPage && p.DataPageHeader.Valid || p.Type == format.DataPageV2 && p.DataPageHeaderV2.Valid
+		isData := (p.Type == format.DataPage && p.DataPageHeader.Valid) || (p.Type == format.DataPageV2 && p.DataPageHeaderV2.Valid)
 		isDictionary := p.Type == format.DictionaryPage && p.DictionaryPageHeader.Valid && len(r.stored) == 0
 		switch {
 		case p.CRC != 0 && uint32(p.CRC) != crc32.ChecksumIEEE(p.body):
 			return corruptf("page checksum mismatch")
 		case p.Type == format.IndexPage:
-		case !isData && !isDictionary || p.entries() < 0:
+		case (!isData && !isDictionary) || p.entries() < 0:
 			return corruptf("invalid page header")
 		case p.entries() > maxPageEntries:
 			return unsupportedf("a page has %d values", p.entries())
@@ -340,7 +340,7 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 		encoded = p.body[repSize+defSize:]
 
 		codec := r.codec
-		if len(encoded) == 0 || h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll {
+		if len(encoded) == 0 || (h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll) {
 			codec = format.Uncompressed
 		}
 		encoded, err = decompress(codec, encoded, size-repSize-defSize, &r.pageBytes)
@@ -348,7 +348,7 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 	}
 
 	h := &p.DataPageHeader.V
-	if r.leaf.rep > 0 && h.RepetitionLevelEncoding != format.RLE || r.leaf.def > 0 && h.DefinitionLevelEncoding != format.RLE {
+	if (r.leaf.rep > 0 && h.RepetitionLevelEncoding != format.RLE) || (r.leaf.def > 0 && h.DefinitionLevelEncoding != format.RLE) {
 		return nil, nil, nil, unsupportedf("deprecated level encoding")
 	}
 	encoded, err = decompress(r.codec, p.body, size, &r.pageBytes)

@@ -273,7 +273,7 @@ func (n *node) isReadableAs(t iceberg.Type) bool {
 	case iceberg.Int32Type, iceberg.Int64Type, iceberg.DateType, iceberg.TimeType:
 		return isInteger && !isDecimal
 	case iceberg.TimestampType, iceberg.TimestampTzType, iceberg.TimestampNsType, iceberg.TimestampTzNsType:
-		return isInteger && !isDecimal || n.Type.V == format.Int96
+		return (isInteger && !isDecimal) || n.Type.V == format.Int96
 	case iceberg.Float32Type:
 		return n.Type.V == format.Float
 	case iceberg.Float64Type:
@@ -287,7 +287,7 @@ func (n *node) isReadableAs(t iceberg.Type) bool {
 
 // needsRescaling reports whether a column stores times in another unit than type t.
 func (n *node) needsRescaling(t iceberg.Type) bool {
-	return n.Type.V == format.Int96 || unitOf(t) != 0 && n.timeUnit() != 0 && n.timeUnit() != unitOf(t)
+	return n.Type.V == format.Int96 || (unitOf(t) != 0 && n.timeUnit() != 0 && n.timeUnit() != unitOf(t))
 }
 
 // rescale returns value i of a column in the given unit. It reports false if that loses precision or

@@ -72,7 +72,7 @@ func (n *node) compareVariant(p variantPrimitive, v value) int {
 	switch {
 	case id == variant.PrimitiveTrue && (p.id == variant.PrimitiveTrue || p.id == variant.PrimitiveFalse):
 		return n.kind.compare(value{number: int64(variant.PrimitiveFalse - p.id)}, v)
-	case !known || p.id != id || id == variant.PrimitiveUUID || isDecimal && int(plain[0]) != scale:
+	case !known || p.id != id || id == variant.PrimitiveUUID || (isDecimal && int(plain[0]) != scale):
 		return 0
 	case n.kind == byteStrings:
 		return bytes.Compare(plain, v.bytes)

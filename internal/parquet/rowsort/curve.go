@@ -133,7 +133,7 @@ func hilbertTransform(x []uint32) {
 }
 
 func (c *Curve) equal(o *Curve) bool {
-	return c == o || c != nil && o != nil && c.Name == o.Name && slices.EqualFunc(c.Keys, o.Keys, Key.equal)
+	return c == o || (c != nil && o != nil && c.Name == o.Name && slices.EqualFunc(c.Keys, o.Keys, Key.equal))
 }
 
 // String returns the curve's name and columns, such as "zorder(a, b)".

@@ -78,7 +78,7 @@ func Parse(input string, schema *iceberg.Schema) (Order, error) {
 		}
 
 		key.Descending = strings.EqualFold(k.Direction, "desc")
-		key.NullsFirst = !key.Descending && k.Nulls == "" || strings.EqualFold(k.Nulls, "first")
+		key.NullsFirst = (!key.Descending && k.Nulls == "") || strings.EqualFold(k.Nulls, "first")
 		out.Keys = append(out.Keys, key)
 	}
 	return out, nil

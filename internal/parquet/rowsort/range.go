@@ -130,7 +130,7 @@ func (k Key) decodeBound(raw []byte) any {
 			continue
 		}
 		out := k.Transform.Apply(iceberg.Optional[iceberg.Literal]{Val: value, Valid: true})
-		if number, isFloat := scalar.Normalize(out.Val).(float64); !out.Valid || isFloat && math.IsNaN(number) {
+		if number, isFloat := scalar.Normalize(out.Val).(float64); !out.Valid || (isFloat && math.IsNaN(number)) {
 			return nil
 		}
 		return scalar.Normalize(out.Val)

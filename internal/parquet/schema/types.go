@@ -135,11 +135,11 @@ func conversionTo(want representation, el *parquet.SchemaElement) (c parquet.Con
 	case kind == parquet.LogicalGeometry || kind == parquet.LogicalGeography:
 		return c, stored == parquet.ByteArray && isAnnotated(parquet.LogicalNone, kind)
 	case want.typ == parquet.ByteArray || want.typ == parquet.FixedLenByteArray:
-		hasLength := stored == parquet.ByteArray || stored == parquet.FixedLenByteArray && (want.length == 0 || want.length == el.TypeLength)
+		hasLength := stored == parquet.ByteArray || (stored == parquet.FixedLenByteArray && (want.length == 0 || want.length == el.TypeLength))
 		isText := isAnnotated(parquet.LogicalString, parquet.LogicalEnum, parquet.LogicalJSON)
-		return c, hasLength && (isAnnotated(parquet.LogicalNone) || isText && want.length == 0 || isAnnotated(parquet.LogicalUUID) && want.length > 0)
+		return c, hasLength && (isAnnotated(parquet.LogicalNone) || (isText && want.length == 0) || (isAnnotated(parquet.LogicalUUID) && want.length > 0))
 	default:
-		return c, (stored == want.typ || stored == parquet.Float && want.typ == parquet.Double) && isAnnotated(parquet.LogicalNone)
+		return c, (stored == want.typ || (stored == parquet.Float && want.typ == parquet.Double)) && isAnnotated(parquet.LogicalNone)
 	}
 }
 

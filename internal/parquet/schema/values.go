@@ -49,7 +49,7 @@ func (c Column) AppendSerialized(dst, plain []byte) []byte {
 
 	// A decimal has no redundant leading bytes.
 	v := dst[start:]
-	for len(v) > 1 && (v[0] == 0 && v[1] < 0x80 || v[0] == 0xff && v[1] >= 0x80) {
+	for len(v) > 1 && ((v[0] == 0 && v[1] < 0x80) || (v[0] == 0xff && v[1] >= 0x80)) {
 		v = v[1:]
 	}
 	return append(dst[:start], v...)

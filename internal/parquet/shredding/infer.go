@@ -106,7 +106,7 @@ func typeOf(v variant.Value) sampledType {
 func (t sampledType) column() *parquet.Node {
 	el := &parquet.SchemaElement{Name: "typed_value", Repetition: new(parquet.Optional)}
 	for c, p := range primitives {
-		isAlternative := c.logical.BitWidth >= 32 || p == decimal16 && c.physical == parquet.ByteArray
+		isAlternative := c.logical.BitWidth >= 32 || (p == decimal16 && c.physical == parquet.ByteArray)
 		if p == t.primitive && !isAlternative {
 			el.Type = &c.physical
 			el.Logical = c.logical

@@ -114,12 +114,12 @@ func (l *Layout) parseGroup(n *parquet.Node) *group {
 	if n == l.root {
 		known = append(known, l.metadata)
 	}
-	if len(known) != len(n.Children) || g.value == nil && g.typed == nil || g.value != nil && !isBinary(g.value) {
+	if len(known) != len(n.Children) || (g.value == nil && g.typed == nil) || (g.value != nil && !isBinary(g.value)) {
 		return nil
 	}
 
 	// The value must be able to hold whatever the typed column cannot, and only the root always has one.
-	canBeAbsent := g.value != nil && (g.value.IsOptional() || n == l.root && g.typed == nil)
+	canBeAbsent := g.value != nil && (g.value.IsOptional() || (n == l.root && g.typed == nil))
 	l.isComplete = l.isComplete && canBeAbsent && !n.IsOptional() && (g.typed == nil || g.typed.IsOptional())
 	if g.typed != nil && (g.typed.IsRepeated() || !l.parseTyped(g)) {
 		return nil

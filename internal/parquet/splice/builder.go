@@ -65,7 +65,7 @@ func (o *Options) withWorker(ctx context.Context, task func() error) error {
 
 func (o *Options) columnOptions(c schema.Column) column.Options {
 	out := o.Column
-	if field, found := o.Fields[c.ID]; field.NoDictionary || !found && o.NoDictionary {
+	if field, found := o.Fields[c.ID]; field.NoDictionary || (!found && o.NoDictionary) {
 		out.DictionaryBytes = 0
 	}
 	if len(o.SharedEncodings) > 0 {

@@ -19,7 +19,7 @@ func (rg RowGroup) UnconfirmedConstants() (columns []int) {
 	for i, c := range rg.File.Schema.Columns() {
 		value, isConstant := rg.File.constants[c.ID]
 		origin := rg.File.origins[i]
-		if !isConstant || origin.Source < 0 && (origin.Default != nil || value == nil) {
+		if !isConstant || (origin.Source < 0 && (origin.Default != nil || value == nil)) {
 			continue
 		}
 
@@ -30,7 +30,7 @@ func (rg RowGroup) UnconfirmedConstants() (columns []int) {
 		want, _ := c.Encode(value)
 		allNull := value == nil && sum.Nulls == rg.metadata().NumRows
 		allEqual := sum.Nulls == 0 && sum.Min != nil && bytes.Equal(sum.Min, want) && bytes.Equal(sum.Max, want)
-		if sum.Unknown || !allNull && !allEqual {
+		if sum.Unknown || (!allNull && !allEqual) {
 			columns = append(columns, i)
 		}
 	}
@@ -63,7 +63,7 @@ func checkConstant(c schema.Column, values *column.Vector, constant any) error {
 	want, isValid := c.Encode(constant)
 	for row := range values.Len() {
 		value, isPresent := values.Value(row)
-		if isPresent != (constant != nil) || isPresent && (!isValid || !isSameValue(c.Descriptor, value, want)) {
+		if isPresent != (constant != nil) || (isPresent && (!isValid || !isSameValue(c.Descriptor, value, want))) {
 			return &parquet.UnsupportedError{Rule: RulePartition, Detail: fmt.Sprintf("column %s is not %v", c.Name(), constant)}
 		}
 	}
@@ -72,5 +72,5 @@ func checkConstant(c schema.Column, values *column.Vector, constant any) error {
 
 // isSameValue treats both zeros as equal, and all NaNs.
 func isSameValue(desc parquet.ColumnDescriptor, a, b []byte) bool {
-	return bytes.Equal(a, b) || desc.IsFloat() && parquet.CompareValues(desc, a, b) == 0
+	return bytes.Equal(a, b) || (desc.IsFloat() && parquet.CompareValues(desc, a, b) == 0)
 }

@@ -29,7 +29,7 @@ func (c *collector) setTables(name string, earlier published, verdicts map[strin
 
 	named := map[string]bool{}
 	for _, table := range tables {
-		if values[table] == 0 || len(named) == maxTables || gone != nil && gone(table) {
+		if values[table] == 0 || len(named) == maxTables || (gone != nil && gone(table)) {
 			continue
 		}
 		named[table] = true

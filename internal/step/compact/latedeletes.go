@@ -28,7 +28,7 @@ func (c *Compaction) uncheckedDeletes(head *planner.Plan) check.LostDeleteOption
 // rejectLostDeletes returns ErrBroken if the planned snapshot has a lost delete, whether or not there is work.
 func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) error {
 	// The search may have to read the cold manifests. Unless lost deletes are expected, it waits for the next full plan.
-	if s := c.plan.Snapshot; s == nil || s.IsPartial() && !c.committer.Config().StaleWriters {
+	if s := c.plan.Snapshot; s == nil || (s.IsPartial() && !c.committer.Config().StaleWriters) {
 		return nil
 	}
 	err := check.RejectLostDeletes(ctx, tbl, c.uncheckedDeletes(c.plan))

@@ -164,7 +164,7 @@ func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResul
 	var latest shardStatus
 	for !latest.Done {
 		status, err := await(ctx, p.files, resultsName(index), p.shard.silence(), func(s shardStatus) bool {
-			return s.Exited || s.Round == p.round.ID && s.Heartbeat != latest.Heartbeat
+			return s.Exited || (s.Round == p.round.ID && s.Heartbeat != latest.Heartbeat)
 		})
 		if err != nil {
 			return latest.Results, err

@@ -20,7 +20,7 @@ const (
 // IsDue reports whether a scheduled run at the time now would expire a snapshot or a ref, or fail to plan that.
 func IsDue(meta table.Metadata, o Options, now time.Time) bool {
 	plan, err := planExpiration(meta, o, now)
-	return err != nil || !plan.empty() && isBatchDue(meta, plan, o, now)
+	return err != nil || (!plan.empty() && isBatchDue(meta, plan, o, now))
 }
 
 // isBatchDue reports whether a scheduled run should execute plan, which was made for meta at the time now.

@@ -62,7 +62,7 @@ func (f Forecast) EstimateBytesFreed() (bytes int64) {
 	for s := range history.Ancestry(f.meta, f.meta.CurrentSnapshot()) {
 		isRecent = isRecent && !f.Expiring[s.SnapshotID]
 		recent[s.SnapshotID] = isRecent
-		if parent := s.ParentSnapshotID; parent != nil && (f.Expiring[*parent] || !isRecent && f.meta.SnapshotByID(*parent) != nil) {
+		if parent := s.ParentSnapshotID; parent != nil && (f.Expiring[*parent] || (!isRecent && f.meta.SnapshotByID(*parent) != nil)) {
 			bytes += history.Count(s, "removed-files-size")
 		}
 	}

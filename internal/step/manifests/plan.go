@@ -201,7 +201,7 @@ func (p plan) take(budget float64, created map[string]int64) (plan, map[string]b
 		g.Manifests = manifest.Paths(g.manifests)
 
 		n := 0
-		for n < len(g.manifests) && (budget > 0 || n > 0 && n < minRoundManifests) {
+		for n < len(g.manifests) && (budget > 0 || (n > 0 && n < minRoundManifests)) {
 			budget -= mergeCost(g.manifests[n])
 			n++
 		}

@@ -32,7 +32,7 @@ func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missi
 // dropManifests counts what is lost with the missing manifests. Only the manifest list still knows.
 func (p *plan) dropManifests() {
 	p.dropped = slices.DeleteFunc(slices.Clone(p.head.missing), func(m iceberg.ManifestFile) bool {
-		return manifest.HasNoLiveEntries(m) || p.planner.opts.ExpireBroken && p.putBack.manifests[m.FilePath()]
+		return manifest.HasNoLiveEntries(m) || (p.planner.opts.ExpireBroken && p.putBack.manifests[m.FilePath()])
 	})
 	for _, m := range p.dropped {
 		rows := max(m.AddedRows(), 0) + max(m.ExistingRows(), 0)

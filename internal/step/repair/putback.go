@@ -302,7 +302,7 @@ func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	case df.ContentType() == iceberg.EntryContentData:
 		return false
 	case target.path != "":
-		return c.inputs[target] != nil || c.outputs[target] != nil || len(c.lostManifests) > 0 && c.head[target] == nil
+		return c.inputs[target] != nil || c.outputs[target] != nil || (len(c.lostManifests) > 0 && c.head[target] == nil)
 	case df.ContentType() == iceberg.EntryContentEqDeletes:
 		spec := c.tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
 		return spec == nil || spec.IsUnpartitioned() || c.coversPartition(df)
@@ -343,7 +343,7 @@ func (c *compaction) confirmInputs(ctx context.Context) error {
 	return parallel.ForEach(ctx, parallel.Requests, slices.Collect(maps.Values(c.inputs)), func(ctx context.Context, _ int, e iceberg.ManifestEntry) error {
 		df := e.DataFile()
 		size, err := files.WithContext(ctx).Size(df.FilePath())
-		if errors.Is(err, fs.ErrNotExist) || err == nil && size != df.FileSizeBytes() {
+		if errors.Is(err, fs.ErrNotExist) || (err == nil && size != df.FileSizeBytes()) {
 			return lossyf("its input %s is missing or has the wrong size", df.FilePath())
 		}
 		return err

@@ -245,7 +245,7 @@ func (c *repairCommit) Expectations() (all []commit.Expectation) {
 			continue
 		}
 		all = append(all, commit.Expectation{Path: f.File, Check: func(size int64, exists bool) error {
-			if f.Kind == check.Missing && !exists || f.Kind == check.WrongSize && exists && size == *f.Actual {
+			if (f.Kind == check.Missing && !exists) || (f.Kind == check.WrongSize && exists && size == *f.Actual) {
 				return nil
 			}
 			return fmt.Errorf("%s was restored or replaced since the check, so nothing was committed; run the command again", f.File)

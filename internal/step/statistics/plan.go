@@ -163,7 +163,7 @@ func (p *plan) findReusable(meta table.Metadata, head *table.Snapshot) *reusable
 			if file.SnapshotID != snap.SnapshotID || history.HasStaleStatistics(snap, file) {
 				continue
 			}
-			if !p.coversAllColumns(meta, snap, file) || !rowsAdded && hasDroppedColumn(meta.CurrentSchema(), file) {
+			if !p.coversAllColumns(meta, snap, file) || (!rowsAdded && hasDroppedColumn(meta.CurrentSchema(), file)) {
 				return nil
 			}
 			return &reusableStatistics{file, rowsAdded}

@@ -134,7 +134,7 @@ func (c client) List(ctx context.Context, q remote.Query) (page remote.Page, _ e
 func (client) IsRetryable(err error) bool {
 	_, isNetworkError := errors.AsType[net.Error](err)
 	status := store.HTTPStatus(err)
-	return isNetworkError || status >= http.StatusInternalServerError && status != http.StatusNotImplemented
+	return isNetworkError || (status >= http.StatusInternalServerError && status != http.StatusNotImplemented)
 }
 
 // StartUpload needs no request.

@@ -165,7 +165,7 @@ func (v *view) CredentialsExpiration() time.Time {
 		if vended := v.vended[prefix]; vended != nil {
 			at = vended.Expires()
 		}
-		if first.IsZero() || !at.IsZero() && at.Before(first) {
+		if first.IsZero() || (!at.IsZero() && at.Before(first)) {
 			first = at
 		}
 	}

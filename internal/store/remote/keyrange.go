@@ -84,7 +84,7 @@ func alphabetAt(keys []string, offset int) []byte {
 	usesAllDigits := slices.Contains(seen['2':'9'+1], true)
 	var alphabet []byte
 	for c := byte('0'); c <= 'z'; c++ {
-		if seen[c] || usesAllDigits && c <= '9' {
+		if seen[c] || (usesAllDigits && c <= '9') {
 			alphabet = append(alphabet, c)
 		}
 	}
@@ -92,5 +92,5 @@ func alphabetAt(keys []string, offset int) []byte {
 }
 
 func isAlphanumeric(c byte) bool {
-	return '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z'
+	return ('0' <= c && c <= '9') || ('A' <= c && c <= 'Z') || ('a' <= c && c <= 'z')
 }

@@ -18,8 +18,8 @@ func isDirectoryBucket(name string) bool {
 func (c *client) usesCRC32(bucket string, withCopies bool) bool {
 	// Ceph and SeaweedFS ignore CRC32. Older releases of MinIO do too, but verify the signature, which covers
 	// the body if there is no TLS.
-	isChecked := c.endpoint == "" || strings.HasPrefix(c.endpoint, "http://") && c.serverIs("MinIO")
-	return isDirectoryBucket(bucket) || isChecked && !c.needsMD5 && !withCopies
+	isChecked := c.endpoint == "" || (strings.HasPrefix(c.endpoint, "http://") && c.serverIs("MinIO"))
+	return isDirectoryBucket(bucket) || (isChecked && !c.needsMD5 && !withCopies)
 }
 
 // checksumHeaders returns the value of one of the two headers. The SDK would send its own checksum in a

@@ -40,7 +40,7 @@ func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, e
 		o.VersionID = id
 	}
 	isRetrieved := strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
-	o.IsArchived = out.ArchiveStatus != "" || isArchiveClass(out.StorageClass) && !isRetrieved
+	o.IsArchived = out.ArchiveStatus != "" || (isArchiveClass(out.StorageClass) && !isRetrieved)
 	return o, nil
 }
 

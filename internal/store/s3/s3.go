@@ -81,7 +81,7 @@ func (c *Connector) Backend(ctx context.Context, props map[string]string, vended
 	var proxy *url.URL
 	if o.proxyURI != "" {
 		proxy, err = url.Parse(o.proxyURI)
-		if err != nil || proxy.Host == "" || proxy.Scheme != "http" && proxy.Scheme != "https" {
+		if err != nil || proxy.Host == "" || (proxy.Scheme != "http" && proxy.Scheme != "https") {
 			return nil, fmt.Errorf("invalid catalog property %s: use a URL such as http://proxy:3128", propProxyURI) // The value may contain a password.
 		}
 	}

@@ -43,7 +43,7 @@ func (p Path) IsUnder(dir Path) bool {
 	if p.Store != dir.Store {
 		return false
 	}
-	return dir.Key == "" || strings.HasPrefix(p.Key, dir.Key) && (len(p.Key) == len(dir.Key) || p.Key[len(dir.Key)] == '/')
+	return dir.Key == "" || (strings.HasPrefix(p.Key, dir.Key) && (len(p.Key) == len(dir.Key) || p.Key[len(dir.Key)] == '/'))
 }
 
 // Canonical returns a string that is equal for equivalent spellings of a location. See Path.

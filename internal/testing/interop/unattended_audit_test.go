@@ -103,7 +103,7 @@ func (s *simulation) audit(run lakeReport, stored map[string]int64) {
 		// A limitation counts as a report of the table's garbage, but only if it is true.
 		orphans := run.table(table.name).step("orphans")
 		isShared := users[view.Prefix] > 1
-		if isShared && orphans.Limitation == "shared-location" || table.hasFailedCommit {
+		if (isShared && orphans.Limitation == "shared-location") || table.hasFailedCommit {
 			excused = append(excused, view.Prefix)
 		}
 		if hasSearched := orphans.Orphans.NextSearch == ""; hasSearched && !isShared { // A killed run may have searched instead.

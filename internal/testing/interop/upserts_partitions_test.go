@@ -106,7 +106,7 @@ func TestUpserts_Partitioned(t *testing.T) {
 						for id := range values {
 							row := upsertedRow{id, spec, (id + round%2) % len(values), 10*spec + round}
 							rows = slices.DeleteFunc(rows, func(r upsertedRow) bool {
-								return r.id == id && (len(fields) == 0 || r.spec == spec && r.values == row.values)
+								return r.id == id && (len(fields) == 0 || (r.spec == spec && r.values == row.values))
 							})
 							rows = append(rows, row)
 							added = append(added, fmt.Sprintf(`{"id":%d,%s,"v":%d}`, id, values[row.values], row.v))

@@ -199,7 +199,7 @@ func (in *installer) checkMembers() error {
 		}
 		for id, name := range m.peers {
 			switch other := byName[name]; {
-			case other == nil || other.joined && other.id != id:
+			case other == nil || (other.joined && other.id != id):
 				problems = append(problems, fmt.Errorf("node %s has the peer %s (number %d), which is not listed; list it or remove it first", m.Name, name, id))
 			case !other.joined: // Adding a node needs this peer's ack, which would never arrive.
 				problems = append(problems, fmt.Errorf("node %s has the peer %s, whose database is not part of a mesh; remove it without its --peer, then add it", m.Name, name))

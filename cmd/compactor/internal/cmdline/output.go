@@ -93,7 +93,7 @@ func printResult(w io.Writer, format string, doc Document, failure error) error 
 	if err := writeDocument(w, format, doc); err != nil {
 		return errors.Join(failure, err) // The outcome still determines the exit code.
 	}
-	if jsonOnly := (JSONOnlyError{}); failure == nil || format != OutputJSON && errors.As(failure, &jsonOnly) {
+	if jsonOnly := (JSONOnlyError{}); failure == nil || (format != OutputJSON && errors.As(failure, &jsonOnly)) {
 		return failure
 	}
 	return &ReportedError{failure}

@@ -29,7 +29,7 @@ func (d *doctor) checkClaim(ctx context.Context) {
 		d.reportMode(configured, mode)
 	}
 
-	if _, isSetup := errors.AsType[*claim.SetupError](err); err != nil && !isSetup || d.cfg.Claim.Postgres == "" {
+	if _, isSetup := errors.AsType[*claim.SetupError](err); (err != nil && !isSetup) || d.cfg.Claim.Postgres == "" {
 		return
 	}
 	if configured != claim.ModeFile && configured != claim.ModeNone {
