@@ -110,7 +110,8 @@ func appliesTo(part, key string) bool {
 	if key == keyGracePeriod && part == "expire" {
 		return true
 	}
-	return part == "" || ((key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".")) || key == part || strings.HasPrefix(key, part+".")
+	appliesToAllSections := (key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".")
+	return part == "" || appliesToAllSections || key == part || strings.HasPrefix(key, part+".")
 }
 
 // resolve returns a table's policy, the origin of each key, and the violations in its properties.
@@ -247,7 +248,8 @@ func (c *Compact) reconcileLayout(set func(key string) bool) {
 	if !clusterBySet && (sortOrderSet || (strategySet && !strategyAllowsClustering)) {
 		c.ClusterBy = ""
 	}
-	if !strategySet && ((sortOrderSet && !strategyAllowsSort) || (clusterBySet && !strategyAllowsClustering)) {
+	contradictsStrategy := (sortOrderSet && !strategyAllowsSort) || (clusterBySet && !strategyAllowsClustering)
+	if !strategySet && contradictsStrategy {
 		c.Strategy = "auto"
 	}
 }

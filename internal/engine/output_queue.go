@@ -52,7 +52,8 @@ type queuedRows struct {
 func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 	q.share.grow()
 	isFull := func() bool { // One row group can be written while each worker builds another.
-		return q.rowGroups > q.share.workers.Size() || q.bytes+r.bytes > q.share.outputBytes() || (q.measuresFirst && q.forecast.sizer.rowsDone == 0)
+		awaitsFirst := q.measuresFirst && q.forecast.sizer.rowsDone == 0
+		return q.rowGroups > q.share.workers.Size() || q.bytes+r.bytes > q.share.outputBytes() || awaitsFirst
 	}
 	if err := q.collectWhile(ctx, isFull); err != nil {
 		r.release()

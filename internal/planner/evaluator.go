@@ -58,7 +58,8 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	v.highestRatio = max(v.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
-	m.tooManyDeletes = tooMany || backlog || (deleted > 0 && deleteRatio >= o.DeleteRatioThreshold)
+	reachesRatio := deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+	m.tooManyDeletes = tooMany || backlog || reachesRatio
 
 	m.lacksLayout = m.small && lacksOrder(e, v.sorting) && !v.hasOwnRange(e)
 

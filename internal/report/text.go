@@ -144,7 +144,8 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 			detail("branch", "%s", s.Branch)
 		}
 		// The summary of a manifest merge already states its plan.
-		if opts.Verbose || (isOnlyTable && s.Status == outcome.Planned && s.Manifests == nil) {
+		showsPlan := isOnlyTable && s.Status == outcome.Planned && s.Manifests == nil
+		if opts.Verbose || showsPlan {
 			writeDetails(detail, s)
 		}
 		if opts.Verbose && s.Plan != nil {

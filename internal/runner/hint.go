@@ -283,6 +283,7 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 
 // isFinished reports whether a successful step has left no work, and nothing to warn about.
 func isFinished(rep result.Step) bool {
-	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped) > 0 || (rep.Orphans != nil && rep.Orphans.Left > 0)
+	hasLeftOrphans := rep.Orphans != nil && rep.Orphans.Left > 0
+	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped) > 0 || hasLeftOrphans
 	return (rep.Status == outcome.Done || rep.Status == outcome.NothingToDo) && rep.Limitation == "" && rep.Wait == "" && !hasLeftFiles && !rep.WasDeferred
 }

@@ -111,7 +111,9 @@ func NewDirectory(location string) (d Directory) {
 
 // IsIn reports whether d is parent or is inside it.
 func (d Directory) IsIn(parent Directory) bool {
-	return (parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled)) || (parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved))
+	isInAsSpelled := parent.spelled != "" && strings.HasPrefix(d.spelled, parent.spelled)
+	isInAsResolved := parent.resolved != "" && strings.HasPrefix(d.resolved, parent.resolved)
+	return isInAsSpelled || isInAsResolved
 }
 
 // MayBeIn is like IsIn, but also ignores URL escapes.

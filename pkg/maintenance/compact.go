@@ -283,7 +283,8 @@ func (compactOp) FindCold(ctx context.Context, t runner.Target, rep result.Step)
 
 	// With a condition or a limit on the files, the compaction may have left work in any manifest.
 	p, head := t.Policy.Compact, t.Table.CurrentSnapshot()
-	if head == nil || p.Where != "" || (p.MaxFilesToRewrite > 0 && rep.Groups > 0) {
+	mayHaveReachedLimit := p.MaxFilesToRewrite > 0 && rep.Groups > 0
+	if head == nil || p.Where != "" || mayHaveReachedLimit {
 		return nil, nil //nolint:nilnil // No manifest is cold.
 	}
 

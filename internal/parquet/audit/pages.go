@@ -340,7 +340,8 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 		encoded = p.body[repSize+defSize:]
 
 		codec := r.codec
-		if len(encoded) == 0 || (h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll) {
+		isUncompressed := h.IsCompressed.Valid && !h.IsCompressed.V && !r.compressesAll
+		if len(encoded) == 0 || isUncompressed {
 			codec = format.Uncompressed
 		}
 		encoded, err = decompress(codec, encoded, size-repSize-defSize, &r.pageBytes)

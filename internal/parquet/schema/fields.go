@@ -208,7 +208,8 @@ func repeatedChildren(n *parquet.Node) []*parquet.Node {
 	hasRepeatedChild := slices.ContainsFunc(middle.Children, (*parquet.Node).IsRepeated)
 	switch n.Annotation().Kind {
 	case parquet.LogicalList:
-		if len(middle.Children) != 1 || hasRepeatedChild || middle.Name == "array" || (strings.TrimSuffix(middle.Name, "_tuple") == n.Name && middle.Name != n.Name) {
+		isTuple := strings.TrimSuffix(middle.Name, "_tuple") == n.Name && middle.Name != n.Name
+		if len(middle.Children) != 1 || hasRepeatedChild || middle.Name == "array" || isTuple {
 			return n.Children
 		}
 		return middle.Children

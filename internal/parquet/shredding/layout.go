@@ -114,7 +114,9 @@ func (l *Layout) parseGroup(n *parquet.Node) *group {
 	if n == l.root {
 		known = append(known, l.metadata)
 	}
-	if len(known) != len(n.Children) || (g.value == nil && g.typed == nil) || (g.value != nil && !isBinary(g.value)) {
+	isEmpty := g.value == nil && g.typed == nil
+	hasInvalidValue := g.value != nil && !isBinary(g.value)
+	if len(known) != len(n.Children) || isEmpty || hasInvalidValue {
 		return nil
 	}
 

@@ -212,7 +212,8 @@ func (c *Compaction) execute(ctx context.Context) error {
 		if err := c.finishPass(ctx); err != nil {
 			return err
 		}
-		mayHaveLeftovers := c.Tally.Commits() > commitsBefore && (c.batches.Divided() || (pass > 1 && !c.plan.IsBatch()))
+		wasDivided := c.batches.Divided() || (pass > 1 && !c.plan.IsBatch())
+		mayHaveLeftovers := c.Tally.Commits() > commitsBefore && wasDivided
 		limited := pass == maxPasses || rep.Limits.Groups > 0 || c.opts.Plan.MaxFiles > 0
 		if !mayHaveLeftovers || limited || len(rep.Failed) > 0 {
 			return c.Conclude()

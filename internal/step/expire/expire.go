@@ -112,7 +112,8 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	}
 
 	// Delete the due files of the trash. Orphan removal may be disabled, so expiration does it too.
-	isHealthy := err == nil || outcome.LimitationOf(err) != "" || (committer.Result.Code == result.CleanupIncomplete && ctx.Err() == nil)
+	onlySweepFailed := committer.Result.Code == result.CleanupIncomplete && ctx.Err() == nil
+	isHealthy := err == nil || outcome.LimitationOf(err) != "" || onlySweepFailed
 	if isHealthy && !o.KeepFiles && !e.opts.SkipPurge {
 		err = cmp.Or(e.purge(ctx, tbl), err)
 	}

@@ -302,7 +302,8 @@ func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	case df.ContentType() == iceberg.EntryContentData:
 		return false
 	case target.path != "":
-		return c.inputs[target] != nil || c.outputs[target] != nil || (len(c.lostManifests) > 0 && c.head[target] == nil)
+		mayBeInLostManifest := len(c.lostManifests) > 0 && c.head[target] == nil
+		return c.inputs[target] != nil || c.outputs[target] != nil || mayBeInLostManifest
 	case df.ContentType() == iceberg.EntryContentEqDeletes:
 		spec := c.tbl.Metadata().PartitionSpecByID(int(df.SpecID()))
 		return spec == nil || spec.IsUnpartitioned() || c.coversPartition(df)

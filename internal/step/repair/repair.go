@@ -245,7 +245,9 @@ func (c *repairCommit) Expectations() (all []commit.Expectation) {
 			continue
 		}
 		all = append(all, commit.Expectation{Path: f.File, Check: func(size int64, exists bool) error {
-			if (f.Kind == check.Missing && !exists) || (f.Kind == check.WrongSize && exists && size == *f.Actual) {
+			isStillMissing := f.Kind == check.Missing && !exists
+			hasStillWrongSize := f.Kind == check.WrongSize && exists && size == *f.Actual
+			if isStillMissing || hasStillWrongSize {
 				return nil
 			}
 			return fmt.Errorf("%s was restored or replaced since the check, so nothing was committed; run the command again", f.File)
