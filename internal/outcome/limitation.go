@@ -36,11 +36,6 @@ func Limitations() []Limitation {
 	}
 }
 
-// IsWait reports whether the limitation postpones work that is due, and that the operator could permit.
-func (l Limitation) IsWait() bool {
-	return l == LimitationUnpublishedBranch || l == LimitationUnregisteredCommit
-}
-
 type limitationError struct {
 	limitation Limitation
 	err        error

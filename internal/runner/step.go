@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
-	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
@@ -187,8 +186,8 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 		rep.Reason = report.UnsupportedFileSystem(t.Table.MetadataLocation())
 	}
 	rep.Reason = cmp.Or(rep.Reason, outcome.Message(err))
-	if rep.Limitation.IsWait() && rep.Status == outcome.Skipped {
-		return t.reportWait(ctx, op, rep, wait{reason: rep.Reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress)})
+	if w, isWaiting := waitOf(rep.Limitation, rep.Reason, err); isWaiting && rep.Status == outcome.Skipped {
+		return t.reportWait(ctx, op, rep, w)
 	}
 	return rep, nil
 }

@@ -2,11 +2,13 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
@@ -14,11 +16,16 @@ import (
 )
 
 // A scheduled step waits, without an error, if it has work but must not commit. Only the operator can end some of these
-// waits, and short ones can recur in every run. The step therefore fails once its work has been due for maxQuietWait,
+// waits, and short ones can recur in every run. The step therefore fails once its work has been due for too long,
 // and still commits nothing. docs/adr/0041-a-long-wait-becomes-loud.md has the design.
 
-// maxQuietWait is as long as a single audit can postpone a step.
-const maxQuietWait = history.MaxJobDuration
+// How long work may be due before its wait fails the step.
+const (
+	// maxBranchWait is as long as a single audit can postpone a step.
+	maxBranchWait = history.MaxJobDuration
+	// maxCommitWait is for a commit that the catalog lacks. The table's next write ends that wait, and may be weekly.
+	maxCommitWait = 14 * 24 * time.Hour
+)
 
 // WorkFinder is an Operation that can plan a snapshot on which it will not work.
 type WorkFinder interface {
@@ -26,10 +33,23 @@ type WorkFinder interface {
 	HasWork(ctx context.Context, t Target, now time.Time) (bool, error)
 }
 
-// wait is the reason why a step leaves its work on main undone.
+// wait is the reason why a step leaves its work undone.
 type wait struct {
 	reason       string // including what ends the wait
 	endsByItself bool
+	limit        time.Duration
+}
+
+// waitOf returns the wait that err, which has the given limitation, reports. ok is false for any other limitation.
+func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok bool) {
+	switch limitation {
+	case outcome.LimitationUnpublishedBranch:
+		return wait{reason: reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress), limit: maxBranchWait}, true
+	case outcome.LimitationUnregisteredCommit:
+		return wait{reason: reason, limit: maxCommitWait}, true
+	default:
+		return wait{}, false
+	}
 }
 
 // waitHint is the record of a wait that every run has met.
@@ -44,7 +64,7 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 		return rep, nil
 	}
 
-	rep.Wait = fmt.Sprintf("work has been due for over %.0f hours: %s", maxQuietWait.Hours(), w.reason)
+	rep.Wait = fmt.Sprintf("work has been due for over %.0f hours: %s", w.limit.Hours(), w.reason)
 	if w.endsByItself {
 		rep.Wait += "; otherwise, schedule some runs outside of your audits"
 	}
@@ -58,10 +78,10 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 	return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
 }
 
-// isOverdue reports whether the hint or the table's history shows that the work has been due for maxQuietWait. Old work does
+// isOverdue reports whether the hint or the table's history shows that the work has been due for w.limit. Old work does
 // not count against a wait that ends by itself, because a first or a weekly run may meet an audit by chance.
 func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
-	cutoff := time.Now().Add(-maxQuietWait)
+	cutoff := time.Now().Add(-w.limit)
 	if t.hint != nil {
 		if first, isKnown := t.hint.Waits[op.Traits().Name]; isKnown && first.Since.Before(cutoff) {
 			return true
@@ -139,7 +159,7 @@ func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep resul
 	if !isDue {
 		return rep, err
 	}
-	return t.reportWait(ctx, op, rep, wait{reason: reason})
+	return t.reportWait(ctx, op, rep, wait{reason: reason, limit: maxBranchWait})
 }
 
 // rememberWait records in the hint when a step began to wait, or that it no longer does.

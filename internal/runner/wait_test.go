@@ -3,6 +3,7 @@ package runner_test
 import (
 	"bytes"
 	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
 
@@ -128,6 +130,27 @@ func TestWait_BranchSettingNeglectsMain(t *testing.T) {
 			require.Equal(t, result.StepCompact, history.StepOf(h.Load().CurrentSnapshot()), advice)
 		}
 	}
+}
+
+func TestWait_ForACommitThatTheCatalogLacks(t *testing.T) {
+	t.Parallel()
+	h := newHintedTable(t, steptest.Options{}, 2, false)
+	h.appendSmallFiles(0)
+	tabletest.AppendFiles(t, h.InSecondCatalog().Load(), 1, 2)
+	require.Equal(t, outcome.LimitationUnregisteredCommit, h.run()[result.StepCompact].Limitation)
+
+	h.ageHint(8 * day)
+	require.NoError(t, h.runAll(maintenance.RunOptions{}), "a weekly write would end the wait")
+
+	h.ageHint(7 * day)
+	err := h.runAll(maintenance.RunOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	advice := regexp.MustCompile(`--discard-commit (\S+json)`).FindStringSubmatch(err.Error())
+	require.NotNil(t, advice, err)
+
+	_, err = h.Apply(maintenance.RepairOptions{DiscardCommits: advice[1:]})
+	require.NoError(t, err)
+	require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status)
 }
 
 func TestInspect_ShowsPostponedWork(t *testing.T) {
