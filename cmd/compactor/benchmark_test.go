@@ -93,7 +93,7 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 		}
 	}
 
-	const caption = "CPU seconds for one compaction of TPC-H data. Lower is better. Each row has its own scale."
+	const caption = "CPU seconds for one compaction. Lower is better. Each row has its own scale."
 	fmt.Fprintf(&b, `<text x="360" y="%d" text-anchor="middle" font-size="12">%s</text>`+"\n</svg>\n", bottom+22, caption)
 	return b.String()
 }
