@@ -134,7 +134,7 @@ func (t Target) MainNeglected() string {
 		}
 		state = "can no longer be published, because main has other commits"
 	}
-	return fmt.Sprintf("main is not compacted, because %s selects branch %q, which %s; remove that setting, or schedule another run with --branch main",
+	return fmt.Sprintf("main is not compacted, because %s selects branch %q, which %s; remove that setting, or also schedule compactor run --branch main",
 		setting, branchview.Name(branch), state)
 }
 
