@@ -122,8 +122,11 @@ func (t Target) viewOfWait(op Operation) *table.Table {
 func (t Target) MainNeglected() string {
 	main := branchview.Main(t.Table)
 	branch := t.policyView()
+	if branchview.Name(branch) == table.MainBranch || main.CurrentSnapshot() == nil {
+		return ""
+	}
 	setting := t.Runner.Config.SetForTable(policyName(t.Table.Identifier()), t.Table.Properties(), "branch")
-	if setting == "" || branchview.Name(branch) == table.MainBranch || main.CurrentSnapshot() == nil {
+	if setting == "" {
 		return ""
 	}
 

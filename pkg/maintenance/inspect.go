@@ -301,8 +301,10 @@ const largeTableFiles = 100_000
 func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
 	p, d := t.Policy.Compact, h.Deletes
 	isRestricted := p.Where != "" || p.MinPartitionIdle > 0 || support.UnwritableReason(t.Table) != ""
-	mayWait := t.MainNeglected() != "" || commit.CheckPublished(t.Table) != nil
-	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted || mayWait {
+	if h.Data.Files < largeTableFiles || d.EqualityFiles > 0 || isRestricted {
+		return false
+	}
+	if mayWait := t.MainNeglected() != "" || commit.CheckPublished(t.Table) != nil; mayWait {
 		return false
 	}
 
