@@ -114,7 +114,7 @@ func TestUnpublishedBranch_PostponesMain(t *testing.T) {
 func TestLevelBranch_PostponesMainOnlyForWAP(t *testing.T) {
 	t.Parallel()
 	set := func(key, value string) func(hintedTable) {
-		return func(h hintedTable) { h.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{key: value})) }
+		return func(h hintedTable) { h.setProperty(key, value) }
 	}
 	for name, endWait := range map[string]func(hintedTable){
 		"dropped":            func(h hintedTable) { h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch)) },
