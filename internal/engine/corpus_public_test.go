@@ -234,12 +234,14 @@ func publicFileExceptions() map[string]string {
 		"alltypes_tiny_pages.parquet": "no valid schema", "alltypes_tiny_pages_plain.parquet": "no valid schema",
 		"cluster_test_table_2.snappy.parquet": "no valid schema", "issue368.parquet": "no valid schema", "null_columns.parquet": "no valid schema",
 		"null_list.parquet": "no valid schema", "repeated_no_annotation.parquet": "no valid schema",
-		"flba12_timestamp.parquet": "no valid schema", "legacy-encrypted-footer.parquet": "no valid schema",
+		"flba12_timestamp.parquet": "no valid schema", "int96_timestamp_order.parquet": "no valid schema", "legacy-encrypted-footer.parquet": "no valid schema",
 		"empty.parquet": "no rows", "zero_columns.parquet": "no rows", "column_chunk_key_value_metadata.parquet": "no rows",
 
 		"negative_page_size.parquet": "unreadable", "num_values_exceeds_data.parquet": "unreadable",
 		"negative_row_group_num_rows.parquet": "unreadable", "legacy-plaintext-footer.parquet": "unreadable", // encrypted columns
 		"alp_extended.zstd.parquet": "unreadable", // an encoding that Iceberg Java does not read either
+		"uint64.parquet":            "unreadable", // values above the range of a long
+		"map_no_value.parquet":      "unreadable", // a map without values, for which Iceberg has no type
 
 		"byte_array_decimal.parquet": "converted", "cluster_test_table_1.snappy.parquet": "converted", "issue229.parquet": "converted",
 		"nested_structs.rust.parquet": "converted", "dms_test_table_LOAD00000001.parquet": "converted",
