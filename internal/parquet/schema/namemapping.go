@@ -43,18 +43,18 @@ func assignChildIDs(n *parquet.Node, fields []iceberg.MappedField) error {
 // assignID gives n the ID that is mapped to name, and recurses into its children. Name mappings
 // always use "element", "key" and "value" in lists and maps, regardless of the names in the file.
 func assignID(n *parquet.Node, fields []iceberg.MappedField, name string) error {
-	unmapped := &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: n.Name}
+	noID := &parquet.UnsupportedError{Rule: RuleNoIDs, Detail: n.Name}
 	named := func(f iceberg.MappedField) bool { return slices.Contains(f.Names, name) }
 	at := slices.IndexFunc(fields, named)
 	if at < 0 {
 		return &parquet.UnsupportedError{Rule: RuleUnmapped, Detail: n.Name}
 	}
 	if slices.ContainsFunc(fields[at+1:], named) {
-		return unmapped
+		return noID
 	}
 	field := fields[at]
 	if id := field.ID(); id < 0 || id > math.MaxInt32 {
-		return unmapped
+		return noID
 	}
 	n.FieldID = new(int32(field.ID()))
 
