@@ -51,7 +51,7 @@ func CheckPublished(tbl *table.Table) error {
 // maintenance. The wait for a branch that is level has no end: Spark keeps writing to its spark.wap.branch, however
 // rarely, and could never publish again.
 func unpublishedBranches(meta table.Metadata) (level, ahead string) {
-	const advice = "if your jobs reuse the branch, set the table property compactor.branch=%[1]s to compact it instead"
+	const advice = "if your jobs reuse the branch without replacing it, set the table property compactor.branch=%[1]s to compact it instead"
 	usesWAP := property.Bool(meta.Properties(), property.WAPEnabledKey, false)
 	for name, ref := range meta.Refs() {
 		if ref.SnapshotRefType != table.BranchRef || name == table.MainBranch {

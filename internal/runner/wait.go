@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/textfmt"
 )
 
 // A scheduled step waits, without an error, if it has work but must not commit. Only the operator can end some of these
@@ -69,7 +70,8 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 		rep.Wait += "; otherwise, schedule some runs outside of your audits"
 	}
 	rep.Limitation = ""
-	if rep.Status == outcome.Skipped {
+	if rep.Status == outcome.Skipped || rep.Status == outcome.NothingToDo {
+		rep.Status = outcome.Skipped
 		rep.Reason = rep.Wait
 		return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrSkipped)
 	}
@@ -117,8 +119,8 @@ func (t Target) viewOfWait(op Operation) *table.Table {
 	return t.viewFor(op)
 }
 
-// MainNeglected explains why compaction cannot reach main, if the table's own setting selects a branch that cannot be
-// published. Otherwise it returns "". A branch in the flags or the defaults defines the job, which then ignores main.
+// MainNeglected explains why compaction cannot reach main, if the table's own setting selects a branch whose compactions are
+// not published. Otherwise it returns "". A branch in the flags or the defaults defines the job, which then ignores main.
 func (t Target) MainNeglected() string {
 	main := branchview.Main(t.Table)
 	branch := t.policyView()
@@ -130,15 +132,21 @@ func (t Target) MainNeglected() string {
 		return ""
 	}
 
-	state := "no longer exists"
-	if head := branch.CurrentSnapshot(); head != nil {
-		if _, containsMain := history.AheadOfMain(main.Metadata(), head); containsMain {
-			return ""
-		}
+	state := "does not exist"
+	otherRemedy := "also schedule compactor run --branch main " + textfmt.ShellQuote(t.Name)
+	head := branch.CurrentSnapshot()
+	switch _, containsMain := history.AheadOfMain(main.Metadata(), head); {
+	case head == nil:
+	case !containsMain:
 		state = "can no longer be published, because main has other commits"
+	case history.HasDiscardedCompaction(main.Metadata()):
+		state = "was replaced before its compaction was published"
+		otherRemedy = "have your jobs start with CREATE BRANCH IF NOT EXISTS, and wait for the next publish"
+	default:
+		return ""
 	}
-	return fmt.Sprintf("main is not compacted, because %s selects branch %q, which %s; remove that setting, or also schedule compactor run --branch main",
-		setting, branchview.Name(branch), state)
+	return fmt.Sprintf("main is not compacted, because %s selects branch %q, which %s; remove that setting, or %s",
+		setting, branchview.Name(branch), state, otherRemedy)
 }
 
 // reportNeglectedMain adds a wait to the result of a step that has followed the policy's branch, if main needs it too.

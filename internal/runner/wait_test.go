@@ -104,12 +104,12 @@ func TestWait_IsLoudIfEveryRunMeetsAnAudit(t *testing.T) {
 func TestWait_BranchSettingNeglectsMain(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(hintedTable){
-		"no longer exists":           func(h hintedTable) { h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch)) },
+		"does not exist":             func(h hintedTable) { h.CommitUpdates(table.NewRemoveSnapshotRefUpdate(steptest.AuditBranch)) },
 		"can no longer be published": func(h hintedTable) { h.AppendToBranch(table.MainBranch, 20) },
 	} {
 		for advice, follow := range map[string]func(hintedTable){
 			"remove that setting": func(h hintedTable) { h.CommitUpdates(table.NewRemovePropertiesUpdate([]string{"compactor.branch"})) },
-			"--branch main":       func(h hintedTable) { require.NoError(t, h.runAll(maintenance.RunOptions{Branch: table.MainBranch})) },
+			"main ns.events":      func(h hintedTable) { require.NoError(t, h.runAll(maintenance.RunOptions{Branch: table.MainBranch})) },
 		} {
 			h := newBranchedTable(t)
 			h.setProperty("compactor.branch", steptest.AuditBranch)
@@ -129,6 +129,41 @@ func TestWait_BranchSettingNeglectsMain(t *testing.T) {
 			require.NoError(t, h.runAll(maintenance.RunOptions{}), advice)
 			require.Equal(t, result.StepCompact, history.StepOf(h.Load().CurrentSnapshot()), advice)
 		}
+	}
+}
+
+func TestWait_JobsReplaceTheCompactedBranch(t *testing.T) {
+	t.Parallel()
+	for _, interval := range []time.Duration{day, 7 * day} {
+		h := newBranchedTable(t)
+		h.setProperty("write.wap.enabled", "true")
+		h.setProperty("compactor.branch", steptest.AuditBranch)
+		firstID := 0
+		runJob := func(replacesBranch bool) {
+			h.wait(interval)
+			if replacesBranch {
+				h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+			}
+			for range 3 {
+				firstID += 10
+				h.AppendToBranch(steptest.AuditBranch, firstID)
+			}
+			h.PointRef(table.MainBranch, table.BranchRef, steptest.AuditBranch)
+		}
+
+		for range 5 {
+			require.NoError(t, h.runAll(maintenance.RunOptions{}), "a reused branch publishes its compactions")
+			runJob(false)
+		}
+
+		for elapsed := time.Duration(0); elapsed < 4*day; elapsed += interval {
+			require.NoError(t, h.runAll(maintenance.RunOptions{}))
+			runJob(true)
+		}
+		require.Contains(t, h.requireOverdue(), "CREATE BRANCH IF NOT EXISTS")
+
+		runJob(false)
+		require.NoError(t, h.runAll(maintenance.RunOptions{}), "the printed advice")
 	}
 }
 
@@ -157,7 +192,7 @@ func TestInspect_ShowsPostponedWork(t *testing.T) {
 	t.Parallel()
 	for reason, props := range map[string]iceberg.Properties{
 		"could no longer be published": {"write.wap.enabled": "true"},
-		"no longer exists":             {"compactor.branch": "dropped"},
+		"does not exist":               {"compactor.branch": "dropped"},
 		"":                             {"owner": "test"},
 	} {
 		h := newBranchedTable(t)

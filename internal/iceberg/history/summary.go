@@ -122,11 +122,49 @@ const stepCompact = "compact"
 // the current snapshot. It returns the zero time if there is no such snapshot.
 func LastCompaction(meta table.Metadata) (last time.Time) {
 	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
-		if at := time.UnixMilli(s.TimestampMs); StepOf(s) == stepCompact && PreservesRows(s.Summary) && at.After(last) {
+		if at := time.UnixMilli(s.TimestampMs); isOwnCompaction(s) && at.After(last) {
 			last = at
 		}
 	}
 	return last
+}
+
+func isOwnCompaction(s *table.Snapshot) bool {
+	return StepOf(s) == stepCompact && PreservesRows(s.Summary)
+}
+
+// HasDiscardedCompaction reports whether no ref leads to a compaction that branched off the history of the current snapshot,
+// and that history has had none since. Replacing a compacted branch leaves such a snapshot, until it expires.
+func HasDiscardedCompaction(meta table.Metadata) bool {
+	isUncompacted := map[int64]bool{}
+	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
+		isUncompacted[s.SnapshotID] = true
+		if isOwnCompaction(s) {
+			break
+		}
+	}
+
+	isReferenced := map[int64]bool{}
+	for _, head := range Heads(meta) {
+		for s := range Ancestry(meta, &head) {
+			if isReferenced[s.SnapshotID] {
+				break
+			}
+			isReferenced[s.SnapshotID] = true
+		}
+	}
+
+	for _, compaction := range meta.Snapshots() {
+		if isReferenced[compaction.SnapshotID] || !isOwnCompaction(&compaction) {
+			continue
+		}
+		for s := range Ancestry(meta, &compaction) {
+			if isUncompacted[s.SnapshotID] {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // optimizerPeriod is how recent another engine's compaction must be to suggest that it is scheduled.
