@@ -2,6 +2,7 @@ package runner_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"os"
 	"regexp"
 	"testing"
@@ -214,5 +215,9 @@ func TestInspect_ShowsPostponedWork(t *testing.T) {
 		}
 		require.Equal(t, []string{result.StepCompact}, postponed)
 		require.Contains(t, string(overview), reason)
+
+		encoded, err := json.Marshal(rep)
+		require.NoError(t, err)
+		require.Contains(t, string(encoded), `"files_before":3,"files_after":1`, "the estimate shows what the wait prevents")
 	}
 }

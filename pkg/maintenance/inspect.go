@@ -268,7 +268,8 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
-			if name == result.StepCompact { // The effect of the plan replaces the estimate.
+			isUnplanned := rep.Wait != "" && rep.Plan == nil
+			if name == result.StepCompact && !isUnplanned { // The effect of the plan replaces the estimate.
 				plan := cmp.Or(rep.Plan, &result.Plan{})
 				c := &h.Compaction
 				c.FilesAfter = c.FilesBefore - int64(plan.Total.Files-plan.Total.Outputs)
