@@ -179,6 +179,9 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	case schema.RuleUnmapped:
 		err = fmt.Errorf("%w; to keep its values, map that name to a new or an existing column in the table property %s, as Spark's ADD COLUMN does; "+
 			"to discard them, add and map a column, and then drop it", err, table.DefaultNameMappingKey)
+	case schema.RuleOtherCase: // Spark ignores case, so it cannot add that column, and would drop the existing one.
+		err = fmt.Errorf("%w; to keep its values, add that spelling to the \"names\" of the existing column in the table property %s; "+
+			"to discard them, add a column with an unrelated name, map that spelling to it, and then drop it", err, table.DefaultNameMappingKey)
 	}
 	return SkippedFile{File: f.Data, Err: err}
 }

@@ -205,6 +205,11 @@ func TestSplice_AdviceForUnmappedColumn(t *testing.T) {
 	}{
 		"an existing column": {schemaWithNames("number", "st", "a"), func(e *fixture) { e.setNameMapping(mappingWithAliases()) }, 1},
 		"a new":              {schemaWithNames("id", "st", "a", index), addIndex, index.ID},
+		"add that spelling": {schemaWithNames("ID", "st", "a"), func(e *fixture) {
+			mapping := e.Load().Schema().NameMapping()
+			mapping[0].Names = append(mapping[0].Names, "ID")
+			e.setNameMapping(mapping)
+		}, 1},
 		"then drop it": {schemaWithNames("id", "st", "a", index), func(e *fixture) {
 			addIndex(e)
 			e.Commit(func(tx *table.Transaction) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/apache/iceberg-go"
 
@@ -47,7 +48,7 @@ func assignID(n *parquet.Node, fields []iceberg.MappedField, name string) error 
 	named := func(f iceberg.MappedField) bool { return slices.Contains(f.Names, name) }
 	at := slices.IndexFunc(fields, named)
 	if at < 0 {
-		return &parquet.UnsupportedError{Rule: RuleUnmapped, Detail: n.Name}
+		return &parquet.UnsupportedError{Rule: ruleForUnmapped(fields, name), Detail: n.Name}
 	}
 	if slices.ContainsFunc(fields[at+1:], named) {
 		return noID
@@ -68,4 +69,14 @@ func assignID(n *parquet.Node, fields []iceberg.MappedField, name string) error 
 	default:
 		return assignChildIDs(n, field.Fields)
 	}
+}
+
+// ruleForUnmapped returns the rule for a name that none of the fields has.
+func ruleForUnmapped(fields []iceberg.MappedField, name string) parquet.Rule {
+	for _, f := range fields {
+		if slices.ContainsFunc(f.Names, func(mapped string) bool { return strings.EqualFold(mapped, name) }) {
+			return RuleOtherCase
+		}
+	}
+	return RuleUnmapped
 }

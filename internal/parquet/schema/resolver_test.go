@@ -134,6 +134,9 @@ func TestNameMapping_RejectsUnmappedOrAmbiguous(t *testing.T) {
 			if slices.Contains([]string{"ambiguous name", "without an id", "negative id", "id beyond 32 bits"}, name) {
 				want = RuleNoIDs
 			}
+			if name == "different letter case" {
+				want = RuleOtherCase
+			}
 			requireUnsupported(t, ApplyNameMapping(schemaOf(1, elements...), mapping), want)
 		})
 	}

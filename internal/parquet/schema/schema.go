@@ -20,6 +20,7 @@ const (
 	RulePhysical    parquet.Rule = "Parquet type does not match the Iceberg type"
 	RuleNoIDs       parquet.Rule = "a column has no field ID, and no name mapping assigns one"
 	RuleUnmapped    parquet.Rule = "the name mapping lacks a column"
+	RuleOtherCase   parquet.Rule = "the name mapping has a column only in another letter case"
 	RuleDuplicateID parquet.Rule = "duplicate field ID"
 	RuleDefault     parquet.Rule = "a missing column cannot be filled in"
 	RuleRequired    parquet.Rule = "required column is missing"
