@@ -49,9 +49,9 @@ func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.T
 		case other == "":
 			unowned = append(unowned, dir)
 		case slices.Contains(tablepath.WritePaths(tbl.Properties()), dir) || dir == tbl.Location():
-			clauses = append(clauses, fmt.Sprintf("%s belongs to table %s, so give this table a directory of its own", dir, other))
+			clauses = append(clauses, fmt.Sprintf("%s has files of table %s, so give this table a directory of its own", dir, other))
 		default:
-			clauses = append(clauses, fmt.Sprintf("%s belongs to table %s, which may still use the files", dir, other))
+			clauses = append(clauses, fmt.Sprintf("%s has files of table %s, which may still use them", dir, other))
 		}
 	}
 

@@ -47,7 +47,7 @@ func TestExpire_KeepsFilesOfOtherTable(t *testing.T) {
 				require.NoError(t, err, "an imported file needs no attention")
 			}
 			advice := rep.Reason + strings.Join(rep.Notes, " ")
-			require.Regexp(t, "belongs to table ns.victim|another table in the same location", advice)
+			require.Regexp(t, "has files of table ns.victim|another table in the same location", advice)
 			require.NotContains(t, advice, "locations: ", "that line would let the table delete the other's live files")
 			require.Equal(t, rows, tabletest.Rows(t, otherTable))
 			require.Equal(t, 2, rep.Expire.Files.ContentFiles, "the table's own files are deleted")
@@ -59,7 +59,7 @@ func TestExpire_AdviceCoversOnlyDirectoriesOfNoTable(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
 	neighbor := f.CreateTable(table.Identifier{"ns", "other"})
 	neighborDir := strings.TrimPrefix(neighbor.Location(), "file://"+f.Dir+"/") + "/data"
-	imported := createWithImportedFiles(f, "landing", neighborDir)
+	imported := createWithImportedFiles(f, "landing", neighborDir, filepath.Dir(filepath.Dir(neighborDir)))
 
 	rep, err := f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
@@ -70,7 +70,8 @@ func TestExpire_AdviceCoversOnlyDirectoriesOfNoTable(t *testing.T) {
 	_, err = f.Apply(maintenance.ExpireOptions{})
 	require.NoError(t, err)
 	require.NoFileExists(t, imported[0])
-	require.FileExists(t, imported[1])
+	require.FileExists(t, imported[1], "in the neighbor's directory")
+	require.FileExists(t, imported[2], "in a directory that contains the neighbor's")
 }
 
 // The location contains the metadata file, so the table does not look like a copy.

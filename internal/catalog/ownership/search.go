@@ -198,9 +198,9 @@ func (e *entry) isAliasOf(tbl *table.Table) bool {
 	return e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location())
 }
 
-// OwnerOf returns the name of another table than tbl that has dir in its location or in one of its write paths, or "". Tables
-// may share a write path, so only locations count for a directory to which tbl writes. It searches the nearest tables,
-// and fails only if ctx ends.
+// OwnerOf returns the name of another table than tbl whose location or write paths overlap with dir, or "". Tables may
+// share a write path, so a directory to which tbl writes counts only inside another's location. It searches the nearest
+// tables, and fails only if ctx ends.
 func (o *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
 	n, err := o.opts.Index.search(ctx, o.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {
@@ -208,12 +208,14 @@ func (o *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (st
 	}
 
 	isWritePath := slices.Contains(tablepath.WritePaths(tbl.Properties()), dir)
+	isInDir := func(other string) bool { return tablepath.IsUnderAny(other, []string{dir}) }
 	var owners []string
 	for _, e := range n.entries {
 		if e.location == "" || e.isAliasOf(tbl) {
 			continue
 		}
-		if tablepath.IsUnderAny(dir, []string{e.location}) || (!isWritePath && tablepath.IsUnderAny(dir, e.directories)) {
+		overlaps := tablepath.IsUnderAny(dir, e.directories) || slices.ContainsFunc(e.directories, isInDir)
+		if tablepath.IsUnderAny(dir, []string{e.location}) || (overlaps && !isWritePath) {
 			owners = append(owners, e.name())
 		}
 	}
