@@ -138,7 +138,7 @@ func (t Target) MainNeglected() string {
 	switch _, containsMain := history.AheadOfMain(main.Metadata(), head); {
 	case head == nil:
 	case !containsMain:
-		state = "can no longer be published, because main has other commits"
+		state = "can no longer be published, because main has other commits or the snapshots between them have expired"
 	case history.HasDiscardedCompaction(main.Metadata()):
 		state = "was replaced before its compaction was published"
 		otherRemedy = "have your jobs start with CREATE BRANCH IF NOT EXISTS, and wait for the next publish"
