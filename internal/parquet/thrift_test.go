@@ -72,6 +72,18 @@ func TestFooter_KeepsUnionMembers(t *testing.T) {
 	require.Equal(t, m.ColumnOrders, got.ColumnOrders)
 }
 
+// Thrift also permits a field ID in full where a delta would fit, but fastparquet cannot read it.
+func TestFooter_WritesFieldIDsLikeJava(t *testing.T) {
+	for logical, want := range map[LogicalType][]byte{
+		{Kind: LogicalString}:                             {0x1c, 0},
+		{Kind: LogicalTimestamp, UTC: true, Unit: Micros}: {0x8c, 0x11, 0x1c, 0x2c, 0, 0, 0},
+		{Kind: LogicalVariant}:                            {0x0c, 2 * 16, 0},
+	} {
+		got := appendThrift(nil, &SchemaElement{Name: "a", Logical: logical})
+		require.Equal(t, slices.Concat([]byte{0x48, 1, 'a', 0x6c}, want, []byte{0, 0}), got, logical)
+	}
+}
+
 func TestColumnIndex_WritesBooleansLikeJava(t *testing.T) {
 	index := ColumnIndex{NullPages: []bool{true, false}}
 	require.Equal(t, []byte{0x19, 0x21, 1, 2}, index.Append(nil)[:4])

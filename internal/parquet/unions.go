@@ -104,9 +104,10 @@ func codeOptional[A, B any](code coder, first *A, second *B) error {
 	return err
 }
 
+// writeUnion writes the member's ID as a delta from zero where that fits. fastparquet cannot read the long form.
 func writeUnion(w thrift.Writer, id int16, fields func(coder) error) error {
 	return errors.Join(
-		w.WriteField(thrift.Field{ID: id, Type: thrift.STRUCT}),
+		w.WriteField(thrift.Field{ID: id, Type: thrift.STRUCT, Delta: true}),
 		fields(thrift.NewEncoder(w).Encode),
 		w.WriteField(thrift.Field{Type: thrift.STOP}),
 	)
