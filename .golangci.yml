@@ -122,7 +122,7 @@ linters:
         config:
           files: ["**/internal/config/**", "!$test"]
           list-mode: lax
-          allow: [compactor/internal/catalog, compactor/internal/redact, compactor/internal/tablename]
+          allow: [compactor/internal/catalog, compactor/internal/redact, compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         commit:
           files: ["**/internal/commit/**", "!$test"]

@@ -93,17 +93,6 @@ func checkDSN(dsn DSN) error {
 	}
 }
 
-// splitList returns the nonempty elements of a comma-separated list, without surrounding spaces.
-func splitList(raw string) (elements []string) {
-	for element := range strings.SplitSeq(raw, ",") {
-		element = strings.TrimSpace(element)
-		if element != "" {
-			elements = append(elements, element)
-		}
-	}
-	return elements
-}
-
 // locationStart matches the start of a URI or of an absolute path.
 var locationStart = regexp.MustCompile(`^\s*(\w+://|file:/|/)`)
 

@@ -20,6 +20,8 @@
 // for concurrent reads.
 package config
 
+import "compactor/internal/textfmt"
+
 // Format is the format of a configuration file.
 type Format string
 
@@ -212,7 +214,7 @@ type Expire struct {
 }
 
 // HarmlessSummaryKeyList returns HarmlessSummaryKeys as a list.
-func (e Expire) HarmlessSummaryKeyList() []string { return splitList(e.HarmlessSummaryKeys) }
+func (e Expire) HarmlessSummaryKeyList() []string { return textfmt.SplitList(e.HarmlessSummaryKeys) }
 
 // LocationList returns Locations as a list.
 func (e Expire) LocationList() []string {

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+
+	"compactor/internal/textfmt"
 )
 
 func parseInto(ptr any, raw string) error {
@@ -68,7 +70,7 @@ func ParseRatio(raw string) (float64, error) {
 // parseProperties parses comma-separated name=value pairs, as used in environment variables.
 func parseProperties(raw string) (Properties, error) {
 	out := Properties{}
-	for _, pair := range splitList(raw) {
+	for _, pair := range textfmt.SplitList(raw) {
 		name, value, found := strings.Cut(pair, "=")
 		name = strings.TrimSpace(name)
 		if !found || name == "" {

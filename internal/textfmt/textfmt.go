@@ -1,4 +1,4 @@
-// Package textfmt formats counts, quotes shell words and wraps text for terminal output.
+// Package textfmt formats counts, splits lists, quotes shell words and wraps text for terminal output.
 package textfmt
 
 import (
@@ -84,4 +84,15 @@ func Numbers(numbers []int64) []string {
 		out[i] = strconv.FormatInt(n, 10)
 	}
 	return out
+}
+
+// SplitList returns the nonempty elements of a comma-separated list, without surrounding spaces.
+func SplitList(raw string) (elements []string) {
+	for element := range strings.SplitSeq(raw, ",") {
+		element = strings.TrimSpace(element)
+		if element != "" {
+			elements = append(elements, element)
+		}
+	}
+	return elements
 }
