@@ -122,7 +122,9 @@ linters:
         config:
           files: ["**/internal/config/**", "!$test"]
           list-mode: lax
-          allow: [compactor/internal/catalog, compactor/internal/redact, compactor/internal/tablename, compactor/internal/textfmt]
+          allow: [
+            compactor/internal/catalog, compactor/internal/iceberg/bookmark, compactor/internal/redact,
+            compactor/internal/tablename, compactor/internal/textfmt]
           deny: *module
         commit:
           files: ["**/internal/commit/**", "!$test"]

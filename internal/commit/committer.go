@@ -48,6 +48,9 @@ type Config struct {
 	Log     zerolog.Logger
 	Memory  int64 // bytes for Committer.CheckMetadata; 0 means a default
 
+	// BookmarkKeys are summary keys that every snapshot repeats, in addition to those that [bookmark.Inherited] knows.
+	BookmarkKeys []string
+
 	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
 	// validation, as ColdFront's do. A round then yields to them at once, whatever MaxHold is. See also Rewrite.
 	StaleWriters bool

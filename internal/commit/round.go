@@ -14,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/backoff"
+	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -63,10 +64,16 @@ func (r *Round) UseEarlierFiles(sizes map[string]int64, writtenAt time.Time) {
 	r.writtenAt = writtenAt.Round(0)
 }
 
-// Summary returns the properties that identify the round's snapshot.
-func (r *Round) Summary() iceberg.Properties {
+// Summary returns the properties that the round's snapshot must have if it is added to tbl. They identify the round,
+// and repeat the bookmarks of other writers. Call it for each request, because a concurrent commit moves the bookmarks.
+func (r *Round) Summary(tbl *table.Table) iceberg.Properties {
 	cfg := r.committer.cfg
-	return iceberg.Properties{history.KeyRunID: cfg.RunID, history.KeyRound: r.label(), "engine-name": "compactor", "engine-version": cfg.Version}
+	summary := bookmark.Inherited(tbl, cfg.BookmarkKeys)
+	summary[history.KeyRunID] = cfg.RunID
+	summary[history.KeyRound] = r.label()
+	summary["engine-name"] = "compactor"
+	summary["engine-version"] = cfg.Version
+	return summary
 }
 
 // NewSnapshot returns the change of a commit that adds one snapshot with the round's Summary.

@@ -3,6 +3,8 @@ package commit_test
 import (
 	"context"
 	"errors"
+	"maps"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,8 +15,10 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/step/compact"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
@@ -140,5 +144,125 @@ func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 			require.Len(t, tabletest.Files(t, f.Load()), 6)
 			require.Subset(t, f.ReachableFiles(), f.Files(), "no orphan files remain")
 		})
+	}
+}
+
+// bookmarksAt returns the bookmarks that ClickHouse, AutoMQ, Materialize and a job of the table's owner record for a batch.
+func bookmarksAt(batch int) iceberg.Properties {
+	n := strconv.Itoa(batch)
+	return iceberg.Properties{
+		"clickhouse.refresh-cursor": n, "automq.commit.id": n, "mz-frontier": "[" + n + "]", "mz-sink-id": "u1", "mz-sink-version": "1", "watermark": n,
+	}
+}
+
+// appendBatch appends to a branch with the bookmarks of a batch, and with keys that no other snapshot may repeat.
+func appendBatch(f *steptest.Fixture, branch string, batch int) {
+	summary := bookmarksAt(batch)
+	maps.Copy(summary, tabletest.ConnectSummary("orders"))
+	summary["fluss-offsets"] = "1"
+	tabletest.AppendWithSummary(f.T, f.Load(), branch, tabletest.SequentialRows(1000*batch, 3), summary)
+}
+
+// repeatedKeys returns the keys of appendBatch in the current snapshot, which must be compactor's.
+func repeatedKeys(t *testing.T, tbl *table.Table) iceberg.Properties {
+	t.Helper()
+	require.NotEmpty(t, history.StepOf(tbl.CurrentSnapshot()))
+	summary := maps.Clone(tbl.CurrentSnapshot().Summary.Properties)
+	maps.DeleteFunc(summary, func(key, _ string) bool {
+		return bookmarksAt(0)[key] == "" && tabletest.ConnectSummary("orders")[key] == "" && key != "fluss-offsets"
+	})
+	return summary
+}
+
+func TestBookmarks_EverySnapshotRepeatsThem(t *testing.T) {
+	for name, test := range map[string]struct {
+		create func(*steptest.Fixture)
+		step   maintenance.Step
+	}{
+		"rewrite":      {func(f *steptest.Fixture) { f.CreateWithFiles(6) }, maintenance.CompactOptions{}},
+		"conversion":   {(*steptest.Fixture).CreateWithDeletedKeys, steptest.ConvertOptions()},
+		"delete merge": {(*steptest.Fixture).CreateWithPositionDeletes, steptest.ConvertOptions()},
+		"manifests":    {func(f *steptest.Fixture) { f.CreateWithSnapshots(6) }, maintenance.ManifestsOptions{}},
+		"repair": {func(f *steptest.Fixture) {
+			f.CreateWithFiles(3)
+			victim := f.Victim()
+			victim.Remove(victim.Files(checktest.IsData)[0].FilePath())
+		}, steptest.DropMissing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.Settings["defaults.bookmark_keys"] = "unused, watermark"
+			test.create(f)
+			appendBatch(f, table.MainBranch, 1)
+
+			_, err := f.Apply(test.step)
+			require.NoError(t, err)
+			require.Equal(t, bookmarksAt(1), repeatedKeys(t, f.Load()))
+		})
+	}
+}
+
+func TestBookmarks_FollowAConcurrentCommit(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.Settings["defaults.bookmark_keys"] = "watermark"
+	f.CreateWithFiles(6)
+	appendBatch(f, table.MainBranch, 1)
+	f.AfterRoundLoads(func() { appendBatch(f, table.MainBranch, 2) })
+
+	f.RewriteAll()
+	require.Equal(t, bookmarksAt(2), repeatedKeys(t, f.Load()))
+}
+
+func TestBookmarks_SearchEndsAtAnotherWriter(t *testing.T) {
+	for name, test := range map[string]struct {
+		summary map[string]any // of a snapshot after the writer's
+		want    iceberg.Properties
+	}{
+		"another tool's compaction":       {map[string]any{"operation": "replace"}, bookmarksAt(2)},
+		"an earlier release's conversion": {map[string]any{"operation": "delete", history.KeyRunID: "a", history.KeyRound: "1"}, bookmarksAt(2)},
+		"an append":                       {map[string]any{"operation": "append"}, iceberg.Properties{}},
+		"an overwrite":                    {map[string]any{"operation": "overwrite"}, iceberg.Properties{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateTable(f.Ident, steptest.WithProps("compactor.bookmark-keys", "watermark"))
+			f.Settings["defaults.bookmark_keys"] = "unused" // It overrides the policy, but not the owner's keys.
+			appendBatch(f, table.MainBranch, 1)
+			appendBatch(f, table.MainBranch, 2)
+			f.AppendToBranch(table.MainBranch, 0)
+			f.EditMetadata(func(meta map[string]any) { meta["snapshots"].([]any)[2].(map[string]any)["summary"] = test.summary })
+
+			f.RewriteAll()
+			require.Equal(t, test.want, repeatedKeys(t, f.Load()))
+		})
+	}
+}
+
+func TestBookmarks_MaterializeOnlyOnMain(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.Settings["defaults.bookmark_keys"] = "watermark"
+	f.CreateWithFiles(6)
+	appendBatch(f, table.MainBranch, 1)
+	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+	appendBatch(f, table.MainBranch, 2)
+
+	_, err := f.Apply(maintenance.CompactOptions{Branch: steptest.AuditBranch})
+	require.NoError(t, err)
+	require.Equal(t, iceberg.Properties{"clickhouse.refresh-cursor": "1", "automq.commit.id": "1", "watermark": "1"}, repeatedKeys(t, f.LoadAudit()))
+}
+
+func TestBookmarks_ReservedKeysAreRejected(t *testing.T) {
+	for _, key := range []string{
+		"kafka.connect.offsets.control-iceberg.connect-orders", "flink.max-committed-checkpoint-id", "spark.sql.streaming.epochId", "spark.app.id",
+		"equality-convert-staging-snapshot", "total-records", "wap.id", "operation", history.KeyConversion,
+	} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"compactor.bookmark-keys": "watermark, " + key}))
+
+		_, err := f.Apply(maintenance.CompactOptions{})
+		require.ErrorIs(t, err, outcome.ErrUsage)
+		require.ErrorContains(t, err, strconv.Quote(key))
+		require.Zero(t, f.Catalog.Commits)
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"compactor/internal/iceberg/bookmark"
+	"compactor/internal/textfmt"
 )
 
 func (k *key) check(ptr any) error {
@@ -91,6 +94,16 @@ func checkDSN(dsn DSN) error {
 	default:
 		return errors.New("is neither a postgres:// URL nor keywords such as host=db dbname=lake user=compactor")
 	}
+}
+
+// checkBookmarkKeys rejects a list with a summary key that compactor's snapshots must not repeat.
+func checkBookmarkKeys(raw string) error {
+	for _, key := range textfmt.SplitList(raw) {
+		if err := bookmark.CheckRepeatable(key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // locationStart matches the start of a URI or of an absolute path.

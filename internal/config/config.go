@@ -153,12 +153,16 @@ type Metrics struct {
 type Policy struct {
 	Branch                 string // The branch that Compact and Manifests apply to.
 	AllowExternallyManaged bool
+	BookmarkKeys           string // Comma-separated.
 	Compact                Compact
 	Manifests              Manifests
 	Statistics             Statistics
 	Expire                 Expire
 	Orphans                Orphans
 }
+
+// BookmarkKeyList returns BookmarkKeys as a list.
+func (p Policy) BookmarkKeyList() []string { return textfmt.SplitList(p.BookmarkKeys) }
 
 // Compact configures data file compaction.
 type Compact struct {

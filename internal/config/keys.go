@@ -52,6 +52,8 @@ const (
 	keyBranch   = "branch"
 	keyExternal = "allow_externally_managed"
 	keyDisabled = "disabled"
+
+	keyBookmarks = "bookmark_keys"
 )
 
 const noCompareAndSwapReason = "iceberg-go commits to it without a compare-and-swap, so two writers could overwrite each other's commit; use rest, sql, glue or hive"
@@ -202,7 +204,10 @@ func policyKeys() []*key {
 	branch := &key{name: keyBranch, doc: "Branch to compact, inspect and rewrite the manifests of. The other steps ignore it.", def: "main"}
 	external := &key{name: keyExternal, def: "false", doc: "Maintain a table although its location holds a Delta Lake, Hudi or Paimon table, " +
 		"or a version-hint.text file. If that system is still in use, it can lose data."}
-	return slices.Concat([]*key{branch, external}, compactKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
+	bookmarks := &key{name: keyBookmarks, defDoc: "only the keys of ClickHouse, Materialize and AutoMQ", validate: checkBookmarkKeys,
+		doc: "Snapshot summary keys, such as \"watermark, batch-id\", in which your own jobs record their progress. Every snapshot that compactor adds repeats them, " +
+			"so that a job finds them in the current snapshot. The keys in a table's own property are always repeated too."}
+	return slices.Concat([]*key{branch, external, bookmarks}, compactKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
 }
 
 func manifestsKeys() []*key {

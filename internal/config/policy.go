@@ -99,7 +99,7 @@ func (c *Config) CheckTable(table string, props map[string]string, part string) 
 }
 
 // appliesTo reports whether key is relevant to part, which is a section, a key, or empty for the
-// whole policy. keyDisabled and keyExternal apply to every section.
+// whole policy. keyDisabled, keyExternal and keyBookmarks apply to every section.
 func appliesTo(part, key string) bool {
 	if key == keyBranch && (part == "compact" || part == "manifests") {
 		return true
@@ -110,7 +110,7 @@ func appliesTo(part, key string) bool {
 	if key == keyGracePeriod && part == "expire" {
 		return true
 	}
-	appliesToAllSections := (key == keyDisabled || key == keyExternal) && !strings.Contains(part, ".")
+	appliesToAllSections := (key == keyDisabled || key == keyExternal || key == keyBookmarks) && !strings.Contains(part, ".")
 	return part == "" || appliesToAllSections || key == part || strings.HasPrefix(key, part+".")
 }
 

@@ -53,6 +53,7 @@ func commitConfig(t runner.Target) commit.Config {
 		RunID:        r.RunID,
 		Log:          t.Log,
 		Memory:       t.Memory,
+		BookmarkKeys: t.Policy.BookmarkKeyList(),
 		StaleWriters: r.Claimer != nil && r.Claimer.Mode() == claim.ModeColdFront,
 		MaxHold:      time.Duration(r.Config.Claim.MaxHold),
 		MaxRounds:    r.Config.Claim.MaxRounds,

@@ -3,12 +3,14 @@ package rewrite
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/engine"
+	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
@@ -122,6 +124,10 @@ func (r *Result) rebase(ctx context.Context, tbl *table.Table) error {
 // Stage writes the manifests of a snapshot that replaces the inputs with the outputs. summary, which may be
 // nil, is added to the snapshot summary. Stage returns the requirements and updates to pass to the catalog's
 // CommitTable. It fails unless Check and the last Rebase, if any, have passed.
+//
+// The snapshot repeats the summary keys in which ClickHouse, Materialize and AutoMQ record their progress, and
+// the keys in the table property compactor.bookmark-keys. These writers read only the newest snapshot, and would
+// otherwise stop or duplicate rows. A value in summary takes precedence.
 func (r *Result) Stage(ctx context.Context, summary iceberg.Properties) (table.TableCommit, error) {
 	switch {
 	case !r.hasWork():
@@ -129,7 +135,10 @@ func (r *Result) Stage(ctx context.Context, summary iceberg.Properties) (table.T
 	case r.checked == nil || r.rebaseErr != nil:
 		return table.TableCommit{}, errNotChecked
 	}
-	return new(manifest.Replacement).Stage(ctx, r.tbl, r.files, engine.Changes(r.groups, *r.checked), summary)
+
+	properties := bookmark.Inherited(r.tbl, nil)
+	maps.Copy(properties, summary)
+	return new(manifest.Replacement).Stage(ctx, r.tbl, r.files, engine.Changes(r.groups, *r.checked), properties)
 }
 
 // Discard deletes every file that was written for r, which leaves nothing to commit. It works even if ctx is

@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 )
 
@@ -36,6 +38,28 @@ func TestStage_RequiresCheck(t *testing.T) {
 	_, err := result.Stage(t.Context(), nil)
 	require.ErrorContains(t, err, "has not passed Check")
 	require.ErrorContains(t, result.Rebase(t.Context(), tbl), "has not passed Check")
+}
+
+func TestStage_RepeatsBookmarks(t *testing.T) {
+	cat, tbl := newTable(t)
+	keys := iceberg.Properties{"compactor.bookmark-keys": "watermark, batch, flink.job-id"}
+	_, _, err := cat.CommitTable(t.Context(), tbl.Identifier(), nil, []table.Update{table.NewSetPropertiesUpdate(keys)})
+	require.NoError(t, err)
+	require.NoError(t, tbl.Refresh(t.Context()))
+	tbl = tabletest.AppendWithSummary(t, tbl, table.MainBranch, `[{"id": 100}]`,
+		iceberg.Properties{"clickhouse.refresh-cursor": "7", "watermark": "8", "batch": "9", "flink.job-id": "a", "label": "b"})
+
+	result := rewriteTable(t, tbl, rewrite.Options{})
+	require.NoError(t, result.Check(t.Context()))
+	commit, err := result.Stage(t.Context(), iceberg.Properties{"batch": "10"})
+	require.NoError(t, err)
+	meta, _, err := cat.CommitTable(t.Context(), tbl.Identifier(), commit.Requirements, commit.Updates)
+	require.NoError(t, err)
+
+	summary := meta.CurrentSnapshot().Summary.Properties
+	require.Subset(t, summary, iceberg.Properties{"clickhouse.refresh-cursor": "7", "watermark": "8", "batch": "10"})
+	require.NotContains(t, summary, "flink.job-id")
+	require.NotContains(t, summary, "label")
 }
 
 func TestCheck_EmptyPlan(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -17,7 +18,7 @@ import (
 // Flink's ConvertEqualityDeletes task (Iceberg 1.12) replays the snapshots of a staging branch, one by
 // one, onto a target branch. It has no other state than converterKey in its commits to the target, which
 // holds the ID of the last snapshot that it replayed. It silently skips snapshots that have expired.
-const converterKey = "equality-convert-staging-snapshot"
+const converterKey = bookmark.FlinkConverterKey
 
 // addConverterSources adds each converter as a writer to the branches that it reads, so that the
 // snapshots after its position are retained. Metadata does not name the staging branch, so every

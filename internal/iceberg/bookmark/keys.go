@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// FlinkConverterKey is the bookmark of Flink's ConvertEqualityDeletes task.
+const FlinkConverterKey = "equality-convert-staging-snapshot"
+
 // IsDescriptive reports whether a summary key is known to only describe its own commit, as "added-records" and
 // "engine-name" do. No writer searches for such a key to find its progress.
 //

@@ -180,7 +180,7 @@ func (w *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 }
 
 func (w *conversionCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	summary := w.round.Summary()
+	summary := w.round.Summary(tbl)
 	summary[history.KeyConversion] = "true"
 	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.changes, summary)
 	return staged, w.round.NewSnapshot(), err

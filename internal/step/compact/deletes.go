@@ -97,7 +97,7 @@ func (w *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Table
 	if err := w.rounds.compaction.keepLostDeletes(ctx, tbl, w.head, w.change.Changes()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.change.Changes(), w.round.Summary())
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.change.Changes(), w.round.Summary(tbl))
 	return staged, w.round.NewSnapshot(), err
 }
 

@@ -129,7 +129,7 @@ func (l *lateDeleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.T
 	if err != nil {
 		return table.TableCommit{}, nil, fmt.Errorf("rebase late deletes: %w", err)
 	}
-	summary := l.round.Summary()
+	summary := l.round.Summary(tbl)
 	history.SetResolvedDeletes(summary, l.writes)
 	staged, err := new(manifest.Replacement).Stage(ctx, tbl, l.round.Files.InBackground(ctx), changes, summary)
 	return staged, l.round.NewSnapshot(), err

@@ -336,7 +336,7 @@ func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Tabl
 		return table.TableCommit{}, nil, err
 	}
 	changes.SmallBytes = w.plan.Request.Options.MinFileSize
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), changes, w.round.Summary())
+	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), changes, w.round.Summary(tbl))
 	return staged, w.round.NewSnapshot(), err
 }
 

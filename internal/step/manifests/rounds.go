@@ -80,7 +80,7 @@ func (c *mergeCommit) Rebase(_ context.Context, tbl *table.Table) error {
 }
 
 func (c *mergeCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	staged, err := c.merged.stage(ctx, tbl, c.round.Files.InBackground(ctx), time.Now(), c.round.Summary())
+	staged, err := c.merged.stage(ctx, tbl, c.round.Files.InBackground(ctx), time.Now(), c.round.Summary(tbl))
 	return staged, c.round.NewSnapshot(), err
 }
 

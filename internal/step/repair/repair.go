@@ -262,7 +262,7 @@ func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged tabl
 		c.committer.StopInheritingStatistics()
 	}
 	if c.plan.Operation != "" {
-		staged, err = c.plan.stageSnapshot(ctx, c.round.Files, time.Now(), c.round.Summary())
+		staged, err = c.plan.stageSnapshot(ctx, c.round.Files, time.Now(), c.round.Summary(tbl))
 	} else {
 		staged = commit.MetadataUpdates(tbl)
 	}

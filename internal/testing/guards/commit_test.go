@@ -10,6 +10,21 @@ var commitGuards = []guard{
 		test:        "TestCompact_ClaimLostBeforeCommit",
 	},
 	{
+		name:        "a snapshot repeats the bookmarks of other writers",
+		file:        "internal/commit/round.go",
+		snippet:     "summary := bookmark.Inherited(tbl, cfg.BookmarkKeys)",
+		replacement: "summary := bookmark.Inherited(tbl, nil); clear(summary)",
+		test:        "TestBookmarks_EverySnapshotRepeatsThem",
+	},
+	{
+		name:        "a snapshot never repeats the keys of a streaming sink",
+		file:        "internal/iceberg/bookmark/inherit.go",
+		snippet:     "case IsStreamingSinkKey(key) || key == FlinkConverterKey:",
+		replacement: "case false:",
+		test:        "TestBookmarks_ReservedKeysAreRejected",
+		pkg:         "internal/commit",
+	},
+	{
 		name:        "work stops when the claim is lost",
 		file:        "internal/commit/round.go",
 		snippet:     "newHold(r.stepCtx, claim, c.Log, r.cancelWork)",

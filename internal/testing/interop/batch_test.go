@@ -145,6 +145,31 @@ func TestClickHouse_Tables(t *testing.T) {
 	}
 }
 
+// The view keeps its cursor in the snapshot summary, and reads it only from the current snapshot.
+func TestClickHouse_IncrementalView(t *testing.T) {
+	h := newReferenceHarness(t)
+	s := sqlTable{h: h, name: "target", quoted: "lake.`" + h.table("target") + "`", query: embeddedEngine("clickhouse.py", "engines-clickhouse").querier(t)}
+	s.write(0,
+		fmt.Sprintf("CREATE TABLE {t} (id Int64) ENGINE = IcebergS3('%s/%s/%s/target/', '%s', '%s')",
+			h.lake.S3Endpoint, h.bucket, h.lake.Namespace, h.lake.AccessKey, h.lake.SecretKey),
+		`CREATE TABLE source (id Int64) ENGINE = MergeTree ORDER BY id SETTINGS enable_block_number_column = 1, enable_block_offset_column = 1,
+			add_minmax_index_for_block_number_column = 1, add_minmax_index_for_block_offset_column = 1, part_minmax_index_columns = 'with_block_number_offset'`,
+		"CREATE MATERIALIZED VIEW copy REFRESH EVERY 10 YEAR APPEND INCREMENTAL TO {t} EMPTY AS SELECT id FROM source")
+
+	for batch := 1; batch <= 13; batch++ {
+		s.write(100*batch, "INSERT INTO source SELECT number FROM numbers({first}, 100)", "SYSTEM REFRESH VIEW copy", "SYSTEM WAIT VIEW copy")
+		require.Equal(t, s.sql("SELECT id FROM source"), s.sql("SELECT id FROM {t}"), "after batch %d", batch)
+
+		if batch%6 == 0 {
+			code, steps, log := h.compactor("target", "run")
+			require.Zero(t, code, log)
+			require.Equal(t, "done", steps[0].Status, steps[0].Reason)
+			h.mustRun("target", "expire", "--older-than", "0s")
+			require.Len(t, h.load("target").Metadata().Snapshots(), 1, "the cursor needs no history")
+		}
+	}
+}
+
 func TestDuckDB_OlderReleases(t *testing.T) {
 	for _, c := range []struct{ release, table, partitioning string }{
 		{"duckdb-1.4", "plain", ""}, // This release cannot write partitioned tables.

@@ -4,9 +4,12 @@ package interop
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestPyIceberg_RoundTrip(t *testing.T) {
@@ -21,6 +24,34 @@ for i in range(6):
 	h.assertCheckFindsCorruptions("t")
 	steps := h.maintain("t", []reader{pyIcebergReader, duckDBReader}, "id >= 20 AND id < 40", "s IS NULL", "d < '1970-01-01'")
 	assert.Equal(t, 1, steps[0].Rewritten.FilesOut)
+}
+
+// The job is the example of the streaming guide, which also says what happens without the table property.
+func TestPyIceberg_WatermarkJob(t *testing.T) {
+	guide, err := os.ReadFile("../../../docs/guides/streaming-writers.md")
+	require.NoError(t, err)
+	job := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(guide)
+	require.NotNil(t, job)
+
+	h := newHarness(t)
+	for name, wantRows := range map[string]int{"protected": 70, "unprotected": 60 + 70} {
+		h.run(python, fmt.Sprintf(`%s
+name = %q
+catalog.create_table(name, pa.schema([("id", pa.int64())]))
+if name.endswith(".protected"):
+    protect_watermark(catalog.load_table(name))
+for last in range(10, 61, 10):
+    load_new_rows(catalog.load_table(name), pa.table({"id": range(1, last + 1)}))
+`, job[1], h.table(name)))
+
+		h.mustRun(name, "run")
+		h.run(python, fmt.Sprintf(`%s
+load_new_rows(catalog.load_table(%q), pa.table({"id": range(1, 71)}))`, job[1], h.table(name)))
+
+		rows, err := pyIcebergReader.rows(t, h.table(name), "")
+		require.NoError(t, err)
+		require.Len(t, rows, wantRows, name)
+	}
 }
 
 func TestDuckDB_RoundTrip(t *testing.T) {
