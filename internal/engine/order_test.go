@@ -291,7 +291,7 @@ func TestSort_PartitionEvolution(t *testing.T) {
 	})
 	e.setOrder(stringThenIDOrder()...)
 
-	done := e.compactAndCompare(planner.Options{DividePartitions: true}, Options{})
+	done := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 	require.Len(t, done.results, 1)
 	require.Len(t, done.results[0].Outputs, 3)
 

@@ -195,7 +195,7 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 	}
 	check := func(t *testing.T, e *fixture, inputs int) {
 		t.Helper()
-		out := e.compactAndCompare(planner.Options{DividePartitions: true}, Options{})
+		out := e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 		require.NotEmpty(t, out.results)
 		data, _ := e.Files()
 		assert.Less(t, len(data), inputs+20)
@@ -203,8 +203,8 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 		for _, df := range data {
 			assert.EqualValues(t, spec.ID(), df.SpecID())
 		}
-		e.compactAndCompare(planner.Options{DividePartitions: true}, Options{})
-		assert.Empty(t, e.plan(planner.Options{DividePartitions: true}).Groups)
+		e.compactAndCompare(planner.Options{}, Options{})
+		assert.Empty(t, e.plan(planner.Options{}).Groups)
 	}
 
 	for name, change := range evolve {
@@ -234,7 +234,7 @@ func TestRewrite_MigratesToCurrentSpec(t *testing.T) {
 		}
 		e.Commit(func(tx *table.Transaction) { require.NoError(t, evolve["identity"](tx.UpdateSpec(true)).Commit()) })
 
-		e.compactAndCompare(planner.Options{DividePartitions: true}, Options{})
+		e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 		var partitions []any
 		data, _ := e.Files()
 		for _, df := range data {

@@ -171,7 +171,7 @@ func TestRewrite_OutputLocations(t *testing.T) {
 						})
 					}
 
-					e.compactAndCompare(planner.Options{DividePartitions: true}, Options{})
+					e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 					data, _ := e.Files()
 					require.Len(t, data, 1)
 					assert.Regexp(t, "^"+regexp.QuoteMeta(root)+want+"$", data[0].FilePath())

@@ -22,7 +22,7 @@ type Group struct {
 	// ID is unique in its plan and kept by Refresh.
 	ID string
 	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless that would divide
-	// their partitions (see Options.DividePartitions) or [snapshot.Snapshot.UpsertsUse] applies to this spec.
+	// their partitions (see Options.RewriteAll) or [snapshot.Snapshot.UpsertsUse] applies to this spec.
 	SpecID int
 	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec,
 	// and for a group that leaves a previous spec, which spans partitions.

@@ -31,7 +31,7 @@ func newGrouper(tbl *table.Table, p *Plan) *grouper {
 	out := &grouper{tbl: tbl, plan: p, options: r.Options, overlaps: overlapSelector{options: r.Options, sorting: r.Sorting}}
 
 	// In Iceberg, a new spec applies only to new writes. Dividing the history must be asked for.
-	if !r.Options.RewriteAll && !r.Options.DividePartitions {
+	if !r.Options.RewriteAll {
 		out.coarseSpecs = make(map[int]bool)
 		for _, spec := range tbl.Metadata().PartitionSpecs() {
 			out.coarseSpecs[spec.ID()] = spec.ID() != p.specID && partition.Divides(spec, tbl.Spec(), tbl.Schema())

@@ -96,11 +96,9 @@ type Options struct {
 	// MaxSortBytes, if larger than those limits, replaces them for sorted and clustered groups, as far
 	// as Memory allows.
 	MaxSortBytes int64
-	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op.
+	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op. It is the only option that
+	// moves files into a finer partition spec, such as hour(ts) after day(ts), because that multiplies the files.
 	RewriteAll bool
-	// DividePartitions moves candidates into the current partition spec even if that divides their partitions, which
-	// multiplies the files. By default they stay in their spec. RewriteAll implies it.
-	DividePartitions bool `json:",omitempty"`
 	// Where restricts the plan to files that may match a condition; see [filter.Parse] for the syntax.
 	Where string
 	// Now is the reference time for Where and MinPartitionIdle. The default is the current time.
@@ -133,6 +131,20 @@ type Options struct {
 	// BatchFiles is the number of data and delete files that are planned at once. The default is one
 	// per 8 KiB of Memory.
 	BatchFiles int
+}
+
+// RequestsLayout reports whether the user has asked for particular file sizes or a particular order. The plan then
+// produces that layout even if queries gain little, so the caller leaves [Options.RequireGain] false.
+//
+// explicit has only the options that were given for this one compaction, such as flags. Any size, number of input
+// files or order among them is a request. policy has the options that apply to every run, and may be empty. A policy
+// usually tunes the defaults, so it makes a request only with a size limit or by merging sooner than the default.
+func RequestsLayout(explicit, policy Options) bool {
+	hasSize := explicit.TargetFileSize > 0 || explicit.MinFileSize > 0 || explicit.MaxFileSize > 0
+	hasOrder := explicit.SortBy != "" || explicit.ClusterBy != ""
+	hasSizeLimit := policy.MinFileSize > 0 || policy.MaxFileSize > 0
+	mergesSooner := policy.MinInputFiles > 0 && policy.MinInputFiles < DefaultMinInputFiles
+	return hasSize || explicit.MinInputFiles > 0 || hasOrder || hasSizeLimit || mergesSooner
 }
 
 // DefaultTargetFileSize returns the default of Options.TargetFileSize.

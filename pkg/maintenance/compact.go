@@ -43,8 +43,8 @@ type CompactOptions struct {
 	MaxFiles int `key:"defaults.compact.max_files_to_rewrite"`
 	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB.
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
-	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op. It also moves files into
-	// a finer partition spec, as do the fields for file sizes, MinInputFiles, SortBy and ClusterBy.
+	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op. It is the only option
+	// that moves files into a finer partition spec, such as hour(ts) after day(ts).
 	RewriteAll bool
 	// RewriteDeletes converts equality deletes to position deletes, or to deletion vectors in format v3. By default, a
 	// large table waits for enough of them. True converts them at once, and false never does.
@@ -167,14 +167,7 @@ func (op compactOp) HasWork(ctx context.Context, t runner.Target, now time.Time)
 // planOptions returns the options of the planner that a policy sets.
 func planOptions(t runner.Target) planner.Options {
 	p := t.Policy.Compact
-
-	// A policy that raises min_input_files asks for fewer rewrites, not for those without a gain.
-	mergesSooner := p.MinInputFiles < planner.DefaultMinInputFiles
-	hasLayoutFlag := hasFlag(t, "target_file_size", "min_file_size", "max_file_size", "min_input_files", "sort_order", "cluster_by")
-	requestsLayout := p.MinFileSize > 0 || p.MaxFileSize > 0 || mergesSooner || hasLayoutFlag
-	return planner.Options{
-		RequireGain:              !requestsLayout,
-		DividePartitions:         hasLayoutFlag,
+	o := planner.Options{
 		TargetFileSize:           int64(p.TargetFileSize),
 		MinFileSize:              int64(p.MinFileSize),
 		MaxFileSize:              int64(p.MaxFileSize),
@@ -182,7 +175,7 @@ func planOptions(t runner.Target) planner.Options {
 		DeleteFileThreshold:      p.DeleteFileThreshold,
 		DeleteRatioThreshold:     p.DeleteRatioThreshold,
 		ConvertDeletes:           p.RewriteDeletes,
-		EagerDeletes:             p.RewriteDeletes && hasFlag(t, "rewrite_deletes"),
+		EagerDeletes:             ifFlag(t, "rewrite_deletes", p.RewriteDeletes),
 		MaxOverlap:               p.MaxOverlap,
 		Where:                    p.Where,
 		MinPartitionIdle:         time.Duration(p.MinPartitionIdle),
@@ -197,14 +190,26 @@ func planOptions(t runner.Target) planner.Options {
 		Memory:                   t.Memory,
 		Reserved:                 runner.ReservedMemory(t.Runner.Budget.ParallelGroups),
 	}
+
+	flags := planner.Options{
+		TargetFileSize: ifFlag(t, "target_file_size", o.TargetFileSize),
+		MinFileSize:    ifFlag(t, "min_file_size", o.MinFileSize),
+		MaxFileSize:    ifFlag(t, "max_file_size", o.MaxFileSize),
+		MinInputFiles:  ifFlag(t, "min_input_files", o.MinInputFiles),
+		SortBy:         ifFlag(t, "sort_order", o.SortBy),
+		ClusterBy:      ifFlag(t, "cluster_by", o.ClusterBy),
+	}
+	o.RequireGain = !planner.RequestsLayout(flags, o)
+	return o
 }
 
-// hasFlag reports whether the command sets one of the given keys of compact, which a policy does for every run.
-func hasFlag(t runner.Target, keys ...string) bool {
-	return slices.ContainsFunc(keys, func(key string) bool {
-		flag, _ := t.Runner.Config.FlagOf("defaults.compact." + key)
-		return flag != ""
-	})
+// ifFlag returns value if a flag or a field of CompactOptions has set the given key of the compact section. If the value
+// comes from the policy, which applies to every run, it returns the zero value.
+func ifFlag[T any](t runner.Target, key string, value T) (zero T) {
+	if flag, _ := t.Runner.Config.FlagOf("defaults.compact." + key); flag == "" {
+		return zero
+	}
+	return value
 }
 
 // options returns the arguments of a compaction, whether it is distributed or not.

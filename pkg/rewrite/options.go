@@ -15,7 +15,7 @@ type Options struct {
 	// MinInputFiles is the number of candidates in a partition that justifies a rewrite of any size. The
 	// default is 5.
 	MinInputFiles int
-	// RewriteAll makes every data file a candidate.
+	// RewriteAll makes every data file a candidate. It is the only option that moves files into a finer partition spec.
 	RewriteAll bool
 	// Where restricts the plan to files that may match a SQL condition, such as "day >= '2025-01-01'". All
 	// rows of those files are kept.
@@ -39,11 +39,12 @@ type Options struct {
 }
 
 func (o Options) forPlanner() planner.Options {
-	return planner.Options{
+	out := planner.Options{
 		TargetFileSize: o.TargetFileSize, MinInputFiles: o.MinInputFiles, RewriteAll: o.RewriteAll, Where: o.Where,
 		SortBy: o.SortBy, ClusterBy: o.ClusterBy, Memory: o.Memory,
-		RequireGain: o.TargetFileSize == 0 && o.MinInputFiles == 0 && o.SortBy == "" && o.ClusterBy == "",
 	}
+	out.RequireGain = !planner.RequestsLayout(out, planner.Options{})
+	return out
 }
 
 func (o Options) forEngine() engine.Options {

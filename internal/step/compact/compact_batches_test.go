@@ -317,7 +317,7 @@ func TestBatches_SkipFilesWithCrossPartitionDeletes(t *testing.T) {
 	deletes, rows := tabletest.DeleteFilePaths(t, tbl), tabletest.Rows(t, tbl)
 	require.Len(t, deletes, 1)
 
-	o := steptest.InBatches(3, maintenance.CompactOptions{RewriteDeletes: new(true)})
+	o := steptest.InBatches(3, maintenance.CompactOptions{RewriteAll: true, RewriteDeletes: new(true)})
 	_, err = f.Apply(o)
 	require.ErrorIs(t, err, outcome.ErrPartial)
 

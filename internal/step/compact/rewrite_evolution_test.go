@@ -79,15 +79,22 @@ func TestEvolution_CoarserSpecMergesPartitions(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 }
 
-func TestEvolution_MovesOnRequest(t *testing.T) {
+func TestEvolution_OnlyRewriteAllDividesPartitions(t *testing.T) {
 	for name, o := range map[string]maintenance.CompactOptions{
-		"rewrite all": {RewriteAll: true}, "sort order": {SortBy: "id"}, "target size": {TargetFileSize: 64 << 20},
+		"sort order": {SortBy: "id"}, "clustering": {ClusterBy: "id, s"}, "target size": {TargetFileSize: 64 << 20},
+		"minimum size": {MinFileSize: 1 << 20}, "few input files": {MinInputFiles: 2}, "many input files": {MinInputFiles: 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
-			rows := createHistory(f, 1)
+			rows := createHistory(f, 2)
 			evolveSpec(f)
 
+			_, err := f.Apply(o)
+			require.NoError(t, err)
+			requireDataSpecs(f, 1)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+
+			o.RewriteAll = true
 			planned, err := f.Apply(steptest.DryRun(o, true))
 			require.NoError(t, err)
 			require.True(t, planned.Plan.Total.Repartitions)

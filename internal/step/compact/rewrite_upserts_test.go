@@ -174,11 +174,13 @@ func TestUpsertSpec_ConcurrentFirstUpsert(t *testing.T) {
 	job := upsertJob{f: f, started: partitionByS(f)}
 	tabletest.Append(t, tabletest.Append(t, f.Load(), `[{"id":0,"s":"a"}]`), `[{"id":2,"s":"a"}]`)
 	evolveSpec(f)
-	results := f.RunTasks(f.Load())
-	require.Len(t, results, 1)
+	tasks, err := f.Tasks(maintenance.CompactOptions{RewriteAll: true})
+	require.NoError(t, err)
+	require.Len(t, tasks, 1)
+	results := []maintenance.TaskResult{f.WorkOn(f.Load(), tasks[0])}
 
 	job.upsert(1)
-	_, err := f.Apply(maintenance.PublishOptions{Results: results})
+	_, err = f.Apply(maintenance.PublishOptions{Results: results})
 	require.Error(t, err)
 	job.upsert(0)
 	require.Len(t, tabletest.Rows(t, f.Load()), 3)
