@@ -32,7 +32,7 @@ type ClaimRequest struct {
 	Table table.Identifier // as the catalog spells it, so that all spellings of a name share a claim
 	UUID  string           // of the table; empty if it has none
 	// Finishing is true if the round has already done its work, which a failure to acquire would waste. It is
-	// also true in overtime.
+	// also true in overtime, and while replication lags.
 	Finishing bool
 	// KeepRecent asks for a claim that stays recent through a long wait or hold, at the cost of more requests.
 	KeepRecent bool

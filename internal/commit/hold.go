@@ -17,6 +17,10 @@ var ErrYielded = errors.New("the claim was yielded to a waiting writer")
 // errNotRecent means that the round must acquire the claim again before it changes anything, as after a yield.
 var errNotRecent = outcome.Mark(ErrYielded, errors.New("the other nodes have not acknowledged the claim recently"))
 
+// errLagging is errNotRecent for a claim that the other nodes were asked to acknowledge again and again. A long wait or
+// a long rewrite does not explain it, so replication between the nodes must be slow.
+var errLagging = outcome.Mark(errNotRecent, errors.New("the other ColdFront nodes take too long to acknowledge the claim"))
+
 // contentionPollInterval is how often an overdue hold looks for a waiting writer.
 const contentionPollInterval = 200 * time.Millisecond
 
@@ -30,6 +34,8 @@ type hold struct {
 	claim    Claim
 	log      zerolog.Logger
 	acquired time.Time
+
+	isKeptRecent bool // see ClaimRequest.KeepRecent
 
 	ctx     context.Context // canceled when the hold is to end; with ErrYielded if it yields
 	cancel  context.CancelCauseFunc
@@ -117,6 +123,9 @@ func (h *hold) checkExclusive() error {
 	case h.hasYielded():
 		return ErrYielded
 	case !h.claim.IsRecent():
+		if h.isKeptRecent {
+			return errLagging
+		}
 		return errNotRecent
 	}
 	return nil

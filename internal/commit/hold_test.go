@@ -1,6 +1,7 @@
 package commit_test
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"slices"
@@ -13,11 +14,13 @@ import (
 
 	"github.com/apache/iceberg-go"
 	icebergio "github.com/apache/iceberg-go/io"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
@@ -419,6 +422,63 @@ func TestRecentClaim_IsRequiredByEveryStep(t *testing.T) {
 				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 			})
 		})
+	}
+}
+
+func TestRecentClaim_ReplicationLags(t *testing.T) {
+	const deadline = 30 * time.Second
+	for name, step := range map[string]maintenance.Step{
+		"compact":            maintenance.CompactOptions{},
+		"claim scope commit": maintenance.CompactOptions{ClaimScope: "commit"},
+		"manifests":          maintenance.ManifestsOptions{},
+		"expire":             maintenance.ExpireOptions{},
+		"orphans":            maintenance.OrphanOptions{},
+	} {
+		for scenario, test := range map[string]struct {
+			lag, lasts, maxDuration time.Duration
+			wantWarnings            int
+			wantErr                 error
+		}{
+			"past the deadline":  {6 * time.Second, time.Hour, deadline, 1, outcome.ErrSkipped},
+			"without a deadline": {6 * time.Second, time.Hour, 0, 1, outcome.ErrSkipped},
+			"until it ends":      {6 * time.Second, 15 * time.Second, deadline, 1, nil},
+			"within the limit":   {time.Second, time.Hour, deadline, 0, nil},
+		} {
+			t.Run(name+"/"+scenario, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					f := steptest.New(t, steptest.Options{})
+					f.CreateWithSnapshots(6)
+					f.WriteOrphan(f.Load().Location(), "data/stray.parquet", steptest.TenDays)
+					<-time.After(steptest.TenDays) // The snapshots can then expire.
+
+					started := time.Now()
+					f.Claim.AckAge = 5 * time.Second
+					f.Claim.Lag = func() time.Duration {
+						if time.Since(started) < test.lasts {
+							return test.lag
+						}
+						return 0
+					}
+					var log bytes.Buffer
+					rep, err := f.Apply(steptest.Tuned(step, func(r *runner.Runner) {
+						r.Budget.MaxDuration = test.maxDuration
+						r.Log = zerolog.New(zerolog.SyncWriter(&log))
+					}))
+
+					require.ErrorIs(t, err, test.wantErr)
+					require.Equal(t, test.wantWarnings, strings.Count(log.String(), "replication lags; retrying"))
+					if test.maxDuration > 0 {
+						require.Less(t, time.Since(started), test.maxDuration+2*test.lag)
+					}
+					if test.wantErr == nil {
+						require.Equal(t, outcome.Done, rep.Status)
+						return
+					}
+					require.Contains(t, rep.Reason, "find out why replication")
+					require.Zero(t, f.Catalog.Commits)
+				})
+			})
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -25,8 +26,9 @@ type retryBudget struct {
 	maxAttempts int
 	timeout     time.Duration
 
-	attempts int
-	started  time.Time // of the timeout; zero until the first request or invalidated work
+	attempts  int
+	started   time.Time // of the timeout; zero until the first request or invalidated work
+	isLagging bool      // an attempt has ended with errLagging
 }
 
 // reset records progress.
@@ -59,6 +61,36 @@ func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
 		delay += max(min(elapsed, maxThrottleBackoff), minThrottleBackoff, response.RetryAfter)
 	}
 	return delay, b.attempts < b.maxAttempts && elapsed+delay < b.timeout
+}
+
+// checkLag handles an attempt that ended with cause because replication on a ColdFront mesh lags. For any other cause, it
+// does nothing. It returns nil if another attempt may follow, so that the step still commits if the lag ends.
+//
+// Unlike a writer's turn, lag can last for hours. The step therefore stops at its deadline, even though that discards its
+// work. The error has a limitation, which makes a scheduled run wait quietly at first.
+func (c *Committer) checkLag(ctx context.Context, cause error) error {
+	if !errors.Is(cause, errLagging) {
+		return nil
+	}
+	if !c.retries.isLagging {
+		c.Log.Warn().Err(cause).Msg("replication lags; retrying until it catches up")
+		c.retries.isLagging = true
+	}
+
+	// No later run could rebase late deletes, so that work has no deadline, and its failure is never quiet.
+	hasAttempts := c.retries.attempts+1 < c.retries.maxAttempts
+	if hasAttempts && (c.isFollowing || c.CheckTime(ctx) == nil) {
+		return nil
+	}
+	class := outcome.ErrSkipped
+	if commits, _ := c.Result.Committed(); commits > 0 {
+		class = outcome.ErrPartial
+	}
+	err := fmt.Errorf("%s, so no change is safe; find out why replication between the nodes lags by over five seconds: %w", cause.Error(), class)
+	if c.isFollowing {
+		return err
+	}
+	return outcome.WithLimitation(outcome.LimitationReplicationLag, err)
 }
 
 // exhausted returns the error that ends a step whose last attempt ended with cause.

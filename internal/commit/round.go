@@ -211,8 +211,9 @@ func (r *Round) acquire(finishing bool) error {
 	}
 
 	// A retry keeps its claim recent. Behind slow writers or on a slow store, every new claim would be too old again.
+	// While replication lags, checkLag ends the step at the deadline, with a better reason than a shortened wait gives.
 	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{
-		Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime, KeepRecent: isRetry,
+		Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime || c.retries.isLagging, KeepRecent: isRetry,
 	})
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", c.Name(), err)
@@ -222,6 +223,7 @@ func (r *Round) acquire(finishing bool) error {
 	r.holds++
 
 	r.hold = newHold(r.stepCtx, claim, c.Log, r.cancelWork)
+	r.hold.isKeptRecent = isRetry
 	select {
 	case <-r.backoffs: // It was before this hold.
 	default:

@@ -86,6 +86,9 @@ func (c *Committer) afterRound(ctx context.Context, n int, err error) error {
 		c.retries.reset()
 		return nil
 	}
+	if err := c.checkLag(ctx, err); err != nil {
+		return err
+	}
 	delay, allowed := c.retries.spend(err)
 	if !allowed {
 		return c.retries.exhausted(err)

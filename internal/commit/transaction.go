@@ -63,6 +63,9 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 	for t.applied == nil {
 		switch err := t.attempt(ctx); {
 		case errors.Is(err, ErrYielded):
+			if err := t.committer.checkLag(ctx, err); err != nil {
+				return err
+			}
 			if ranOutOfTime := r.hold != nil; ranOutOfTime {
 				r.commitHold = min(2*r.commitHold, maxCommitHold)
 			}

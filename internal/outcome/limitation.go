@@ -23,6 +23,7 @@ const (
 
 	LimitationUnpublishedBranch  Limitation = "unpublished-branch"  // main may soon be fast-forwarded to a branch or a staged snapshot
 	LimitationUnregisteredCommit Limitation = "unregistered-commit" // storage has one commit that the catalog lacks
+	LimitationReplicationLag     Limitation = "replication-lag"     // the nodes of a ColdFront mesh acknowledge claims too late
 	LimitationSharedLocation     Limitation = "shared-location"     // another table stores its own files in the location
 )
 
@@ -32,7 +33,7 @@ func Limitations() []Limitation {
 		LimitationFileFormat, LimitationEncryption, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch, LimitationUnpublishedBranch,
-		LimitationUnregisteredCommit, LimitationSharedLocation,
+		LimitationUnregisteredCommit, LimitationReplicationLag, LimitationSharedLocation,
 	}
 }
 

@@ -22,8 +22,8 @@ import (
 
 // How long work may be due before its wait fails the step.
 const (
-	// maxBranchWait is as long as a single audit can postpone a step.
-	maxBranchWait = history.MaxJobDuration
+	// maxWait is the usual limit. It is as long as a single audit can postpone a step.
+	maxWait = history.MaxJobDuration
 	// maxCommitWait is for a commit that the catalog lacks. The table's next write ends that wait, and may be weekly.
 	maxCommitWait = 14 * 24 * time.Hour
 )
@@ -36,16 +36,23 @@ type WorkFinder interface {
 
 // wait is the reason why a step leaves its work undone.
 type wait struct {
-	reason       string // including what ends the wait
-	endsByItself bool
-	limit        time.Duration
+	reason        string // including what ends the wait
+	overdueAdvice string // added to the reason once the wait has lasted too long
+	endsByItself  bool
+	limit         time.Duration
 }
 
 // waitOf returns the wait that err, which has the given limitation, reports. ok is false for any other limitation.
 func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok bool) {
 	switch limitation {
 	case outcome.LimitationUnpublishedBranch:
-		return wait{reason: reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress), limit: maxBranchWait}, true
+		w := wait{reason: reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress), limit: maxWait}
+		if w.endsByItself {
+			w.overdueAdvice = "; otherwise, schedule some runs outside of your audits"
+		}
+		return w, true
+	case outcome.LimitationReplicationLag:
+		return wait{reason: reason, endsByItself: true, limit: maxWait}, true
 	case outcome.LimitationUnregisteredCommit:
 		return wait{reason: reason, limit: maxCommitWait}, true
 	default:
@@ -65,10 +72,7 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 		return rep, nil
 	}
 
-	rep.Wait = fmt.Sprintf("work has been due for over %.0f hours: %s", w.limit.Hours(), w.reason)
-	if w.endsByItself {
-		rep.Wait += "; otherwise, schedule some runs outside of your audits"
-	}
+	rep.Wait = fmt.Sprintf("work has been due for over %.0f hours: %s%s", w.limit.Hours(), w.reason, w.overdueAdvice)
 	rep.Limitation = ""
 	if rep.Status == outcome.Skipped || rep.Status == outcome.NothingToDo {
 		rep.Status = outcome.Skipped
@@ -170,7 +174,7 @@ func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep resul
 	if !isDue {
 		return rep, err
 	}
-	return t.reportWait(ctx, op, rep, wait{reason: reason, limit: maxBranchWait})
+	return t.reportWait(ctx, op, rep, wait{reason: reason, limit: maxWait})
 }
 
 // rememberWait records in the hint when a step began to wait, or that it no longer does.

@@ -2,6 +2,7 @@ package runner_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"os"
 	"regexp"
@@ -12,9 +13,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/commit"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/runner"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
@@ -187,6 +190,39 @@ func TestWait_ForACommitThatTheCatalogLacks(t *testing.T) {
 	_, err = h.Apply(maintenance.RepairOptions{DiscardCommits: advice[1:]})
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status)
+}
+
+func TestWait_ForReplication(t *testing.T) {
+	t.Parallel()
+	h := newBranchedTable(t)
+	h.wait(30 * day) // Old work alone is no reason.
+	h.Commit.MaxAttempts = 3
+	h.Claim.AckAge = time.Nanosecond
+	h.Claim.Lag = func() time.Duration { return time.Millisecond }
+	require.Equal(t, outcome.LimitationReplicationLag, h.run()[result.StepCompact].Limitation)
+
+	h.wait(3 * day)
+	require.NoError(t, h.runAll(maintenance.RunOptions{}))
+
+	// A run that has no time to get the claim says nothing about the lag.
+	claimer := h.Commit.Claimer
+	h.Commit.Claimer = outOfTime{}
+	require.Equal(t, outcome.Deferred, h.run()[result.StepCompact].Status)
+	h.Commit.Claimer = claimer
+
+	h.wait(day)
+	require.Regexp(t, "replication between the nodes lags by over five seconds: skipped$", h.requireOverdue())
+
+	h.Claim.AckAge = 0
+	h.Claim.Lag = nil
+	require.Equal(t, outcome.Done, h.run()[result.StepCompact].Status)
+}
+
+// outOfTime is a claimer whose wait always ends at --max-duration.
+type outOfTime struct{}
+
+func (outOfTime) Acquire(context.Context, commit.ClaimRequest) (commit.Claim, error) {
+	return nil, runner.ErrMaxDuration
 }
 
 func TestInspect_ShowsPostponedWork(t *testing.T) {

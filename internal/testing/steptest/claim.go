@@ -19,6 +19,8 @@ type Claimer struct {
 	OnRelease func() // called after a claim is released, possibly by another goroutine than the step's
 	// AckAge, if not zero, is how long a claim is recent unless it is kept recent, as on a ColdFront mesh.
 	AckAge time.Duration
+	// Lag, if not nil, returns how long the other nodes take to acknowledge a claim. A claim that took longer than AckAge is never recent.
+	Lag func() time.Duration
 
 	mu        sync.Mutex
 	holder    *grant // nil while the claim is free
@@ -28,13 +30,19 @@ type Claimer struct {
 
 // Acquire returns a new claim, or ErrClaimHeld if the claim is busy or was not released.
 func (c *Claimer) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
+	var lag time.Duration
+	if c.Lag != nil {
+		lag = c.Lag()
+		<-time.After(lag)
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.Busy || c.holder != nil {
 		return nil, outcome.ErrClaimHeld
 	}
 
-	c.holder = &grant{claimer: c, granted: time.Now(), isKeptRecent: req.KeepRecent}
+	c.holder = &grant{claimer: c, granted: time.Now(), isKeptRecent: req.KeepRecent, isLate: lag > c.AckAge}
 	c.holder.ctx, c.holder.cancel = context.WithCancelCause(ctx)
 	c.acquired++
 	return c.holder, nil
@@ -78,6 +86,7 @@ type grant struct {
 
 	granted      time.Time
 	isKeptRecent bool
+	isLate       bool
 }
 
 func (c *grant) Context() context.Context { return c.ctx }
@@ -93,7 +102,7 @@ func (c *grant) Verify(context.Context) (time.Time, error) {
 }
 
 func (c *grant) IsRecent() bool {
-	return c.claimer.AckAge == 0 || c.isKeptRecent || time.Since(c.granted) <= c.claimer.AckAge
+	return !c.isLate && (c.claimer.AckAge == 0 || c.isKeptRecent || time.Since(c.granted) <= c.claimer.AckAge)
 }
 
 func (c *grant) Contended(context.Context) (bool, error) {
