@@ -28,6 +28,10 @@ const (
 	maxCommitWait = 14 * 24 * time.Hour
 )
 
+// minCostlyManifests is the number of small manifests from which a postponed merge deserves attention. Iceberg Java's
+// writers also let this many accumulate (commit.manifest.min-count-to-merge).
+const minCostlyManifests = 100
+
 // WorkFinder is an Operation that can plan a snapshot on which it will not work.
 type WorkFinder interface {
 	// HasWork reports whether the current snapshot of t.Table needs the step, as of the given time. It reads only manifests.
@@ -67,6 +71,9 @@ type waitHint struct {
 
 // reportWait adds a wait to the result of a step. It returns an error if the wait has lasted too long.
 func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w wait) (result.Step, error) {
+	if isMinorWork(rep) {
+		return rep, nil
+	}
 	rep.Wait = w.reason
 	if !t.isOverdue(ctx, op, w) {
 		return rep, nil
@@ -82,6 +89,18 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 	rep.Status = outcome.Partial
 	rep.Reason += "; " + rep.Wait
 	return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
+}
+
+// isMinorWork reports whether a step would only merge a few manifests. Queries hardly notice them, so that can wait forever.
+func isMinorWork(rep result.Step) bool {
+	if rep.Manifests == nil {
+		return false
+	}
+	mergeable := 0
+	for _, g := range rep.Manifests.Groups {
+		mergeable += len(g.Manifests)
+	}
+	return mergeable < minCostlyManifests
 }
 
 // isOverdue reports whether the hint or the table's history shows that the work has been due for w.limit. Old work does

@@ -105,6 +105,28 @@ func TestWait_IsLoudIfEveryRunMeetsAnAudit(t *testing.T) {
 	require.NoError(t, h.runAll(maintenance.RunOptions{}), "the next wait is new")
 }
 
+func TestWait_FewManifestsAreQuiet(t *testing.T) {
+	t.Parallel()
+	h := newHintedTable(t, steptest.Options{}, 2, false)
+	h.setProperty("write.wap.enabled", "true")
+	written := 0
+	publishUpTo := func(manifests int) {
+		for ; written < manifests; written++ {
+			h.commit(h.write(1000*written, fullRows))
+		}
+		h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+		require.Equal(t, outcome.LimitationUnpublishedBranch, h.run()[result.StepManifests].Limitation)
+		h.wait(4 * day)
+	}
+
+	for _, manifests := range []int{3, 99} {
+		publishUpTo(manifests)
+		require.NoError(t, h.runAll(maintenance.RunOptions{}), "%d manifests", manifests)
+	}
+	publishUpTo(100)
+	h.requireOverdue()
+}
+
 func TestWait_BranchSettingNeglectsMain(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(hintedTable){
