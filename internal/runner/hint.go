@@ -256,7 +256,7 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 	// A step that failed, or that had no time for a round, has not shown that its wait is over.
 	hasEndedWait := err == nil && rep.Status != outcome.Deferred
 	if isWaiting := rep.Wait != ""; isWaiting || hasEndedWait {
-		h.rememberWait(op.Traits().Name, isWaiting)
+		t.rememberWait(op, isWaiting)
 	}
 
 	last, isKnown := h.Steps[op.Traits().Name]

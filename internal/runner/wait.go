@@ -107,10 +107,8 @@ func isMinorWork(rep result.Step) bool {
 // not count against a wait that ends by itself, because a first or a weekly run may meet an audit by chance.
 func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
 	cutoff := time.Now().Add(-w.limit)
-	if t.hint != nil {
-		if first, isKnown := t.hint.Waits[op.Traits().Name]; isKnown && first.Since.Before(cutoff) {
-			return true
-		}
+	if since, isKnown := t.waitingSince(op); isKnown && since.Before(cutoff) {
+		return true
 	}
 
 	finder, canPlan := op.(WorkFinder)
@@ -127,11 +125,41 @@ func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
 			}
 			return wasDue
 		}
-		if history.Count(s, "deleted-data-files") > 0 && history.PreservesRows(s.Summary) {
-			return false // Someone has compacted the table since.
+		if restartsWait(op, s) {
+			return false
 		}
 	}
 	return false
+}
+
+// waitingSince returns when a step began to wait, according to the hint. isKnown is false if the hint has no
+// plausible time, or if someone has done the work since then.
+func (t Target) waitingSince(op Operation) (since time.Time, isKnown bool) {
+	if t.hint == nil {
+		return since, false
+	}
+	first, isKnown := t.hint.Waits[op.Traits().Name]
+	if !isKnown || time.Until(first.Since) > maxClockSkew {
+		return since, false
+	}
+
+	view := t.viewOfWait(op)
+	for s := range history.Ancestry(view.Metadata(), view.CurrentSnapshot()) {
+		if s.TimestampMs < first.Since.UnixMilli() {
+			break
+		}
+		if restartsWait(op, s) {
+			return since, false
+		}
+	}
+	return first.Since, true
+}
+
+// restartsWait reports whether a snapshot has done the work of a waiting step, so that any work that is due now is new.
+// That is the step's own commit, as from a command by hand, or any tool's compaction of the branch that the step rewrites.
+func restartsWait(op Operation, s *table.Snapshot) bool {
+	isCompaction := history.Count(s, "deleted-data-files") > 0 && history.PreservesRows(s.Summary)
+	return history.StepOf(s) == op.Traits().Name || (isCompaction && op.Traits().FollowsBranch)
 }
 
 // viewOfWait returns the branch that has the step's postponed work.
@@ -197,13 +225,14 @@ func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep resul
 }
 
 // rememberWait records in the hint when a step began to wait, or that it no longer does.
-func (h *hint) rememberWait(step string, isWaiting bool) {
-	first, isKnown := h.Waits[step]
-	switch {
-	case isWaiting && (!isKnown || time.Until(first.Since) > maxClockSkew):
+func (t Target) rememberWait(op Operation, isWaiting bool) {
+	h, step := t.hint, op.Traits().Name
+	_, isRecorded := h.Waits[step]
+	switch _, isKnown := t.waitingSince(op); {
+	case isWaiting && !isKnown:
 		h.Waits[step] = waitHint{Since: time.Now().UTC()}
 		h.isDirty = true
-	case !isWaiting && isKnown:
+	case !isWaiting && isRecorded:
 		delete(h.Waits, step)
 		h.isDirty = true
 	}

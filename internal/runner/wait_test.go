@@ -105,6 +105,47 @@ func TestWait_IsLoudIfEveryRunMeetsAnAudit(t *testing.T) {
 	require.NoError(t, h.runAll(maintenance.RunOptions{}), "the next wait is new")
 }
 
+// No run sees the table between the manual command and the next audit.
+func TestWait_RestartsAfterACompactionByHand(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		byHand   maintenance.Step
+		restarts bool
+	}{
+		"compact":   {maintenance.CompactOptions{}, true},
+		"manifests": {maintenance.ManifestsOptions{}, false},
+	} {
+		h := newBranchedTable(t)
+		h.setProperty("write.wap.enabled", "true")
+		publish := func(firstID int) {
+			h.appendSmallFiles(firstID)
+			h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+		}
+		publish(10)
+		publish(20)
+		h.run()
+		h.wait(4 * day)
+		h.requireOverdue()
+
+		rep, err := h.Apply(test.byHand)
+		require.NoError(t, err, name)
+		require.Equal(t, outcome.Done, rep.Status, name)
+		publish(30)
+		if test.restarts {
+			require.NoError(t, h.runAll(maintenance.RunOptions{}))
+
+			// The new wait outlives the compaction's snapshot.
+			h.Settings["defaults.expire.older_than"] = "0"
+			_, err = h.Apply(maintenance.ExpireOptions{})
+			require.NoError(t, err)
+			h.wait(3 * day)
+			require.NoError(t, h.runAll(maintenance.RunOptions{}))
+			h.wait(day)
+		}
+		h.requireOverdue()
+	}
+}
+
 func TestWait_FewManifestsAreQuiet(t *testing.T) {
 	t.Parallel()
 	h := newHintedTable(t, steptest.Options{}, 2, false)
