@@ -50,9 +50,14 @@ type wait struct {
 func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok bool) {
 	switch limitation {
 	case outcome.LimitationUnpublishedBranch:
-		w := wait{reason: reason, endsByItself: errors.Is(err, commit.ErrAuditInProgress), limit: maxWait}
-		if w.endsByItself {
+		w := wait{reason: reason, limit: maxWait}
+		if unpublished, ok := errors.AsType[*commit.UnpublishedError](err); ok && unpublished.EndsByItself {
+			w.endsByItself = true
+			w.limit += unpublished.Retention
 			w.overdueAdvice = "; otherwise, schedule some runs outside of your audits"
+			if unpublished.Retention > 0 {
+				w.overdueAdvice = "; the branch's retention drops it only if snapshots are expired, and no job writes to it for that long"
+			}
 		}
 		return w, true
 	case outcome.LimitationReplicationLag:

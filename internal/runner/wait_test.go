@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -103,6 +105,51 @@ func TestWait_IsLoudIfEveryRunMeetsAnAudit(t *testing.T) {
 	h.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
 	h.AppendToBranch(steptest.AuditBranch, 110)
 	require.NoError(t, h.runAll(maintenance.RunOptions{}), "the next wait is new")
+}
+
+// Iceberg's documentation creates the audit branch with RETAIN 7 DAYS, and leaves it to expiration.
+func TestWait_BranchWithARetention(t *testing.T) {
+	t.Parallel()
+	const week = 7 * day
+	for name, test := range map[string]struct {
+		ofBranch, ofTable time.Duration
+		isReused, expires bool
+		wantLoudOnDay     int // 0 means never
+	}{
+		"one audit":          {ofBranch: week, expires: true},
+		"table's retention":  {ofTable: week, expires: true},
+		"reused every night": {ofBranch: week, expires: true, isReused: true, wantLoudOnDay: 11},
+		"without expiration": {ofBranch: week, wantLoudOnDay: 11},
+		"retained a year":    {ofBranch: 365 * day, ofTable: week, expires: true, wantLoudOnDay: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newBranchedTable(t)
+			h.setProperty("write.wap.enabled", "true")
+			h.Settings["defaults.expire.enabled"] = strconv.FormatBool(test.expires)
+			if test.ofTable > 0 {
+				h.setProperty(table.MaxRefAgeMsKey, fmt.Sprint(test.ofTable.Milliseconds()))
+			}
+			audit := func(firstID int) {
+				h.AppendToBranch(steptest.AuditBranch, firstID)
+				h.CommitUpdates(table.NewSetSnapshotRefUpdate(steptest.AuditBranch, *history.Head(h.LoadAudit()), table.BranchRef, test.ofBranch.Milliseconds(), 0, 0))
+				h.PointRef(table.MainBranch, table.BranchRef, steptest.AuditBranch)
+			}
+
+			for n := range 12 {
+				if n == 0 || test.isReused {
+					audit(10 + 10*n)
+				}
+				err := h.runAll(maintenance.RunOptions{})
+				if n > 0 && n == test.wantLoudOnDay {
+					require.ErrorContains(t, err, "drop the branch after each publish")
+					return
+				}
+				require.NoError(t, err, "day %d", n)
+				h.wait(day)
+			}
+			require.Len(t, tabletest.Files(t, h.Load()), 1, "the table is compacted once the branch has expired")
+		})
+	}
 }
 
 // No run sees the table between the manual command and the next audit.
