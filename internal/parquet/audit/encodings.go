@@ -184,6 +184,7 @@ func decodeDelta(dst []int64, src []byte, n int) (_ []int64, rest []byte, err er
 	}
 
 	miniblockValues := int(blockValues / miniblocks)
+	missingPadding := 0
 	for remaining := n - 1; remaining > 0; {
 		if uvarint(); !isValid || len(rest) < int(miniblocks) {
 			return nil, nil, errShortPage
@@ -194,12 +195,19 @@ func decodeDelta(dst []int64, src []byte, n int) (_ []int64, rest []byte, err er
 			if width > 64 || 8*len(rest) < min(remaining, miniblockValues)*width {
 				return nil, nil, errShortPage
 			}
-			rest = rest[min(len(rest), miniblockValues*width/8):]
+			size := miniblockValues * width / 8
+			missingPadding = max(0, size-len(rest))
+			rest = rest[size-missingPadding:]
 			remaining -= miniblockValues
 		}
 	}
 
-	if dst, err = new(delta.BinaryPackedEncoding).DecodeInt64(dst, src[:len(src)-len(rest)]); err != nil {
+	// Some writers omit the padding of the last miniblock, which parquet-go requires.
+	blocks := src[:len(src)-len(rest)]
+	if missingPadding > 0 {
+		blocks = slices.Concat(blocks, make([]byte, missingPadding))
+	}
+	if dst, err = new(delta.BinaryPackedEncoding).DecodeInt64(dst, blocks); err != nil {
 		return nil, nil, corruptf("%w", err)
 	}
 	return dst, rest, nil
