@@ -23,6 +23,7 @@ const maxPostgresConnections = 4
 // PostgreSQL's SQLSTATE codes.
 const (
 	pgProtocolViolation     = "08P01" // also PgBouncer's code for its own errors
+	pgFeatureNotSupported   = "0A000"
 	pgValueTooLong          = "22001"
 	pgReadOnlyTransaction   = "25006"
 	pgInvalidAuthorization  = "28000"
@@ -125,7 +126,7 @@ func sqlState(err error) string {
 // error response does: a shutdown or a pooler's timeout can be reported after the commit.
 func isPostgresRejection(err error) bool {
 	switch sqlState(err) {
-	case pgValueTooLong, pgReadOnlyTransaction, pgDeadlock, pgInsufficientPrivilege, pgNoSuchTable, pgLockNotAvailable:
+	case pgFeatureNotSupported, pgValueTooLong, pgReadOnlyTransaction, pgDeadlock, pgInsufficientPrivilege, pgNoSuchTable, pgLockNotAvailable:
 		return true
 	}
 	return false

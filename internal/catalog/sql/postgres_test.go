@@ -60,6 +60,25 @@ func TestPostgres_ReadOnlyAccessRejectsCommit(t *testing.T) {
 	}
 }
 
+// pg_lake lists its tables in iceberg_tables, but rejects updates of their rows with a trigger.
+func TestPostgres_UnsupportedUpdateRejectsCommit(t *testing.T) {
+	db := testenv.JDBCCatalog(t, 1)
+	c := catalogtest.Open(t, postgresOptions(t, db.DSN))
+	db.Exec(t, `CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$
+		BEGIN RAISE 'injected fault' USING ERRCODE = NEW.table_name; END $$`,
+		"CREATE TRIGGER reject BEFORE UPDATE ON iceberg_tables FOR EACH ROW WHEN (NEW.table_name <> 'healthy') EXECUTE FUNCTION reject()")
+
+	for name, want := range map[string]catalog.Outcome{
+		"healthy": catalog.Committed, "feature_not_supported": catalog.Rejected, "admin_shutdown": catalog.Unknown,
+	} {
+		err := catalogtest.Commit(t.Context(), t, c, catalogtest.Load(t, c, catalogtest.CreateTable(t, c, name, name)), "x")
+		require.Equal(t, want, catalog.Classify(err), "%s: %v", name, err)
+		if want == catalog.Rejected {
+			require.ErrorContains(t, err, "--exclude")
+		}
+	}
+}
+
 func TestPostgres_IgnoresViewsAndAcceptsUntypedRows(t *testing.T) {
 	db := testenv.JDBCCatalog(t, 1)
 	c := catalogtest.Open(t, postgresOptions(t, db.DSN))

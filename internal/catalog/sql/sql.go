@@ -246,6 +246,9 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 		if sqlState(err) == pgSerializationFailure { // A lost race, at isolation levels above READ COMMITTED.
 			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
 		}
+		if sqlState(err) == pgFeatureNotSupported {
+			err = catalog.WithHint(err, "the database manages this table itself, as pg_lake does: skip the table with --exclude")
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", swapFailed, err)
 		}
