@@ -246,7 +246,7 @@ type TablePolicy struct {
 	Set map[string]Origin
 }
 
-// UseGCSInterop reports whether requests must be signed for Google's S3-compatible API. It defaults
+// UseGCSInterop reports whether requests must be adapted to Google's S3-compatible API. It defaults
 // to true for Google endpoints.
 func (s *S3) UseGCSInterop() bool {
 	if s.GCSInterop != nil {

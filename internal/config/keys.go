@@ -146,7 +146,7 @@ func s3Keys() []*key {
 		{name: "storage.s3.url_style", doc: "Path-style or virtual-hosted-style addressing.", enum: []string{urlStylePath, "vhost"},
 			defDoc: "path with an endpoint, otherwise vhost"},
 		{name: "storage.s3.ca_cert", doc: "PEM file with the certificate authority of the store.", defDoc: "AWS_CA_BUNDLE and the system certificates"},
-		{name: "storage.s3.gcs_interop", doc: "Sign requests for Google's S3-compatible API: leave Accept-Encoding unsigned and check uploads with MD5.",
+		{name: "storage.s3.gcs_interop", doc: "Check uploads with MD5, as Google's S3-compatible API requires.",
 			defDoc: "true for Google endpoints"},
 		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request. Unless it is 0, throttled requests are retried for about a minute.", def: "5", low: "0", high: "20"},
 	}

@@ -29,8 +29,8 @@ type S3Options struct {
 	Profile         string // a profile of the shared AWS configuration
 	URLStyle        string // one of the Style constants
 	CACert          string // PEM file with certificates to trust in addition to the system's; empty: AWS_CA_BUNDLE
-	// Interop enables compatibility with Google's S3 interoperability API and similar services. The
-	// Accept-Encoding header is not signed, and uploads are checked with MD5.
+	// Interop enables compatibility with Google's S3 interoperability API and similar services:
+	// uploads are checked with MD5.
 	Interop bool
 	// MaxAttempts is the maximum number of attempts per request; 0 means 6.
 	MaxAttempts int

@@ -35,8 +35,8 @@ func newFakeS3(t *testing.T, o store.Options, handler http.HandlerFunc) *store.F
 	return s.FS(t.Context(), nil)
 }
 
-func TestS3_InteropSigning(t *testing.T) {
-	for interop, signed := range map[bool]bool{true: false, false: true} {
+func TestS3_SendsMD5AndUnsignedAcceptEncoding(t *testing.T) {
+	for _, interop := range []bool{true, false} {
 		var auth, encoding string
 		hasMD5 := false
 		f := newFakeS3(t, store.Options{S3: store.S3Options{Interop: interop}}, func(w http.ResponseWriter, r *http.Request) {
@@ -50,8 +50,8 @@ func TestS3_InteropSigning(t *testing.T) {
 
 		_, err := f.ReadFile("s3://b/k")
 		require.NoError(t, err)
-		require.Equal(t, signed, strings.Contains(auth, "accept-encoding"), "interop %v: %s", interop, auth)
-		require.NotEmpty(t, encoding, "the header is still sent")
+		require.NotContains(t, auth, "accept-encoding", "interop %v", interop)
+		require.Equal(t, "identity", encoding, "the header is still sent")
 	}
 }
 

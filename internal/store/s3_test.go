@@ -117,6 +117,25 @@ func listUploads(t *testing.T, lake *testenv.Lake, bucket string) []string {
 	return keys
 }
 
+func TestS3_ProxyMayRewriteAcceptEncoding(t *testing.T) {
+	s, proxy, root := newProxiedStore(t)
+	f := s.FS(t.Context(), nil)
+	rewrite := func(header, value string) {
+		proxy.ClearRules()
+		proxy.Handle(testenv.Rule{Before: func(r *http.Request) { r.Header.Set(header, value) }})
+	}
+
+	rewrite("Accept-Encoding", "gzip, br")
+	require.NoError(t, f.WriteFile(root+"/x", []byte("x")))
+	data, err := f.ReadFile(root + "/x")
+	require.NoError(t, err)
+	require.Equal(t, "x", string(data))
+
+	rewrite("Range", "bytes=0-0")
+	_, err = f.ReadFile(root + "/x")
+	require.ErrorContains(t, err, "SignatureDoesNotMatch", "other headers are signed")
+}
+
 func TestS3_SchemesAreEquivalent(t *testing.T) {
 	s, _, root := newProxiedStore(t)
 	f := s.FS(t.Context(), nil)

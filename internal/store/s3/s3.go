@@ -193,14 +193,11 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 				so.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 			}
 		}
-		so.APIOptions = append(so.APIOptions, addRetryHistory, router.addTo)
+		so.APIOptions = append(so.APIOptions, addRetryHistory, router.addTo, leaveAcceptEncodingUnsigned)
 		so.UsePathStyle = o.URLStyle == store.StylePath || (o.URLStyle == store.StyleAuto && customEndpoint)
 		// Responses to range requests have no checksum to validate.
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired // See checksumHeaders.
-		if o.Interop {
-			so.APIOptions = append(so.APIOptions, leaveAcceptEncodingUnsigned)
-		}
 	})
 
 	needsMD5 := o.Interop || o.signer != "" || cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenRequired
@@ -210,8 +207,9 @@ func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Clie
 	return b, nil
 }
 
-// leaveAcceptEncodingUnsigned sends the Accept-Encoding header without signing it. Google's front
-// end rewrites the header before checking the signature, so a signature that covers it never matches.
+// leaveAcceptEncodingUnsigned sends the Accept-Encoding header without signing it. Proxies such as
+// Cloudflare and Google's front end rewrite the header, so a signature that covers it never matches. Only the
+// S3 client needs this: in requests to Glue, STS and REST catalogs, net/http adds the header after signing.
 func leaveAcceptEncodingUnsigned(stack *middleware.Stack) error {
 	const acceptEncoding = "Accept-Encoding"
 	var value string // Each operation has its own stack.

@@ -57,7 +57,8 @@ func newTestBackend(t *testing.T, o store.S3Options, props map[string]string) *B
 func (b *Backend) url(t *testing.T) string {
 	t.Helper()
 	bucket, key := "lake", "a/b"
-	req, err := s3.NewPresignClient(b.client.api).PresignGetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
+	withoutMiddleware := s3.WithPresignClientFromClientOptions(func(o *s3.Options) { o.APIOptions = nil }) // Ours needs the usual signer.
+	req, err := s3.NewPresignClient(b.client.api, withoutMiddleware).PresignGetObject(t.Context(), &s3.GetObjectInput{Bucket: &bucket, Key: &key})
 	require.NoError(t, err)
 	u, _, _ := strings.Cut(req.URL, "?")
 	return u
