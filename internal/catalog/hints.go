@@ -65,6 +65,9 @@ func (c *Catalog) addHint(err error) error {
 	if c.isStorageError(err) {
 		return err // The store adds its own hints.
 	}
+	if c.kind.URI.IsHTTP && store.IsCertificateError(err) { // A database has its own TLS settings.
+		return WithHint(err, store.CertificateHint(err))
+	}
 	if hinter, ok := c.backend.(Hinter); ok {
 		if hinted := hinter.Hint(err); hinted != nil {
 			return hinted
@@ -87,7 +90,8 @@ func (c *Catalog) addHint(err error) error {
 func (c *Catalog) isStorageError(err error) bool {
 	file, isFileError := errors.AsType[*fs.PathError](err)
 	_, isNetworkError := errors.AsType[*net.OpError](err)
-	return c.IsMetastore() && isFileError && isNetworkError && strings.Contains(file.Path, "://")
+	cannotConnect := isNetworkError || store.IsCertificateError(err)
+	return c.IsMetastore() && isFileError && cannotConnect && strings.Contains(file.Path, "://")
 }
 
 // Limits on the search for similar names.

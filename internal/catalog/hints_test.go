@@ -1,11 +1,15 @@
 package catalog
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"io/fs"
 	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/store/remote"
 )
 
 type fakeMetastore struct{ Backend }
@@ -17,4 +21,16 @@ func TestAddHint_BlamesTheRightServer(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Err: net.ErrClosed}
 	require.ErrorContains(t, c.addHint(dial), "catalog.uri")
 	require.NotContains(t, c.addHint(&fs.PathError{Op: "open", Path: "s3://b/m.json", Err: dial}).Error(), "catalog.uri")
+}
+
+func TestAddHint_CertificateAdviceFitsTheServer(t *testing.T) {
+	untrusted := &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}
+	database := &Catalog{backend: fakeMetastore{}}
+	require.NotContains(t, database.addHint(untrusted).Error(), "ca_cert")
+
+	overHTTP := &Catalog{backend: fakeMetastore{}, kind: Type{URI: URIRules{IsHTTP: true}}}
+	require.ErrorContains(t, overHTTP.addHint(untrusted), "catalog.ca_cert")
+	fromStore := &fs.PathError{Op: "open", Path: "s3://b/m.json", Err: remote.TranslateError(untrusted)}
+	require.EqualError(t, overHTTP.addHint(fromStore), fromStore.Error(), "the store has given the advice")
+	require.False(t, IsLastingError(fromStore), "the table may share files, and be readable tomorrow")
 }

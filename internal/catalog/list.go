@@ -178,6 +178,9 @@ func IsLastingError(err error) bool {
 	if api, ok := errors.AsType[smithy.APIError](err); ok && api.ErrorCode() == "AccessDeniedException" { // Glue
 		return true
 	}
+	if store.IsCertificateError(err) { // An expired certificate is an outage.
+		return false
+	}
 	if store.IsMisconfigured(err) { // For example, the table's bucket was deleted.
 		return true
 	}

@@ -99,7 +99,7 @@ func catalogKeys() []*key {
 			defDoc:         "storage.s3.region, then the AWS SDK's default"},
 		{name: "catalog.timeout", doc: "Timeout for each catalog request, including fetching a token.",
 			def: "60s", low: "1s", high: "10m"},
-		{name: "catalog.ca_cert", doc: "PEM file with the certificate authority of the catalog. AWS_CA_BUNDLE applies only to Glue and with sigv4.",
+		{name: "catalog.ca_cert", doc: "PEM file with the certificate authority of the catalog and its token server. AWS_CA_BUNDLE applies only to Glue and with sigv4.",
 			defDoc: "system certificates", standardEnv: []string{"AWS_CA_BUNDLE"}, useStandardEnv: hasAWSCatalog},
 	}
 }
@@ -145,7 +145,7 @@ func s3Keys() []*key {
 		{name: keyS3Profile, doc: "Profile in the AWS configuration files.", standardEnv: []string{"AWS_PROFILE"}},
 		{name: "storage.s3.url_style", doc: "Path-style or virtual-hosted-style addressing.", enum: []string{urlStylePath, "vhost"},
 			defDoc: "path with an endpoint, otherwise vhost"},
-		{name: "storage.s3.ca_cert", doc: "PEM file with the certificate authority of the store.", defDoc: "AWS_CA_BUNDLE and the system certificates"},
+		{name: "storage.s3.ca_cert", doc: "PEM file with the certificate authority of the store and of the servers that issue its credentials. It also applies to Azure and Google Cloud Storage.", defDoc: "AWS_CA_BUNDLE and the system certificates"},
 		{name: "storage.s3.gcs_interop", doc: "Check uploads with MD5, as Google's S3-compatible API requires.",
 			defDoc: "true for Google endpoints"},
 		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request. Unless it is 0, throttled requests are retried for about a minute.", def: "5", low: "0", high: "20"},

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"strings"
 	"syscall"
 
 	"compactor/internal/redact"
@@ -145,6 +146,22 @@ func CannotConnect(err error) bool {
 	return isLookupError || (isNetworkError && op.Op == "dial")
 }
 
+// IsCertificateError reports whether a server's certificate failed verification, which a retry cannot fix. It
+// matches the message of crypto/tls, because the libraries that fetch tokens discard the error's type.
+func IsCertificateError(err error) bool {
+	return err != nil && HTTPStatus(err) == 0 && strings.Contains(err.Error(), "tls: failed to verify certificate")
+}
+
+// CertificateHint returns the advice for an error that satisfies IsCertificateError. It names the settings of both
+// the catalog and the store, because a request to either may first need a token or a signature from another server.
+func CertificateHint(err error) string {
+	message := err.Error()
+	if strings.Contains(message, "unknown authority") || strings.Contains(message, "is not trusted") { // The second is from macOS.
+		return "to trust a private certificate authority, set SSL_CERT_FILE to its PEM file, or set catalog.ca_cert and storage.s3.ca_cert"
+	}
+	return "check that the server's certificate matches the host name in the address, and that it has not expired"
+}
+
 // IsStoreWideError reports whether err affects the whole object store rather than one object. That is the
 // case if it is unreachable or failing, or if the endpoint, bucket, region or credentials are wrong.
 func IsStoreWideError(err error) bool {
@@ -153,7 +170,7 @@ func IsStoreWideError(err error) bool {
 }
 
 // IsMisconfigured reports whether err is a store-wide error that a retry cannot fix: the bucket does not
-// exist or is in another region, or the credentials are not accepted.
+// exist or is in another region, or the credentials or the server's certificate are not accepted.
 func IsMisconfigured(err error) bool {
 	storageErr, ok := errors.AsType[*Error](err)
 	return ok && storageErr.StoreWide && !storageErr.NoResponse

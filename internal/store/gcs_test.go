@@ -81,6 +81,21 @@ func TestGCS_Conforms(t *testing.T) {
 	})
 }
 
+// writeGoogleKey returns the path of a service account key that names a token server.
+func writeGoogleKey(t *testing.T, tokenURL string) string {
+	t.Helper()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	require.NoError(t, err)
+	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
+	account, err := json.Marshal(map[string]string{
+		"type": "service_account", "client_email": "a@b", "private_key": string(private), "token_uri": tokenURL,
+	})
+	require.NoError(t, err)
+	file := filepath.Join(t.TempDir(), "key.json")
+	require.NoError(t, os.WriteFile(file, account, 0o600))
+	return file
+}
+
 // An unresponsive token server must not block the holder of a claim indefinitely.
 func TestTokenFetch_TimesOut(t *testing.T) {
 	release := make(chan struct{})
@@ -89,15 +104,7 @@ func TestTokenFetch_TimesOut(t *testing.T) {
 	t.Cleanup(tokenServer.Close)
 	t.Cleanup(unblock)
 
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	require.NoError(t, err)
-	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	account, err := json.Marshal(map[string]string{
-		"type": "service_account", "client_email": "a@b", "private_key": string(private), "token_uri": tokenServer.URL,
-	})
-	require.NoError(t, err)
-	file := filepath.Join(t.TempDir(), "key.json")
-	require.NoError(t, os.WriteFile(file, account, 0o600))
+	file := writeGoogleKey(t, tokenServer.URL)
 	role := filepath.Join(t.TempDir(), "role")
 	require.NoError(t, os.WriteFile(role, []byte("token"), 0o600))
 
@@ -119,7 +126,7 @@ func TestTokenFetch_TimesOut(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 
-			_, err = s.FS(ctx, nil).ReadFile(path)
+			_, err := s.FS(ctx, nil).ReadFile(path)
 			require.ErrorContains(t, err, tokenServer.URL)
 			require.NoError(t, ctx.Err(), "the read must fail before the context's deadline")
 		})

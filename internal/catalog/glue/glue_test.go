@@ -19,6 +19,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
+	"compactor/internal/testing/testenv"
 )
 
 // fakeGlue serves the Glue calls that a commit needs and records the requests. If metadata is set, it
@@ -36,6 +37,11 @@ type fakeGlue struct {
 }
 
 func (g *fakeGlue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if strings.Contains(r.Header.Get("Authorization"), "accept-encoding") { // A proxy may have rewritten it.
+		glueFault(http.StatusBadRequest, "InvalidSignatureException")(w)
+		return
+	}
+
 	_, call, _ := strings.Cut(r.Header.Get("X-Amz-Target"), ".")
 	body, _ := io.ReadAll(r.Body)
 	var input map[string]any
@@ -181,6 +187,21 @@ func TestGlue_RetriesReads(t *testing.T) {
 }
 
 // The same name in another region or account identifies a different table.
+func TestGlue_UnknownAuthority(t *testing.T) {
+	server := testenv.NewTLSServer(t, &fakeGlue{})
+	list := func(caCert string) error {
+		c := catalogtest.Open(t, catalog.Options{
+			Catalog: catalog.Settings{Type: "glue", URI: server.URL, CACert: caCert},
+			Storage: store.Options{S3: store.S3Options{Region: "eu-west-1", AccessKeyID: "k", SecretAccessKey: "s"}},
+		})
+		_, err := c.ListNamespaces(t.Context(), nil)
+		return err
+	}
+
+	server.RequireUnknownAuthority(t, list(""))
+	require.NoError(t, list(server.CACert))
+}
+
 func TestGlue_UsesConfiguredRegionAndCatalogID(t *testing.T) {
 	source := catalogtest.Open(t, catalogtest.SQLOptions(t.TempDir()))
 	created := catalogtest.Load(t, source, catalogtest.CreateTable(t, source, "n", "t"))

@@ -21,6 +21,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
+	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
 	"compactor/internal/testing/catalogtest"
 	"compactor/internal/testing/testenv"
@@ -129,7 +130,9 @@ func TestAuth_SigV4AndStaticToken(t *testing.T) {
 	lake := testenv.AuthenticatingLake(t)
 	ident := catalogtest.CreateTable(t, catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI)), lake.Namespace, "t")
 
-	signed := catalogtest.LakeOptions(lake, lake.CatalogURI)
+	proxy := testenv.NewProxy(t, lake.CatalogURI)
+	proxy.Handle(testenv.Rule{Before: func(r *http.Request) { r.Header.Set("Accept-Encoding", "gzip, br") }})
+	signed := catalogtest.LakeOptions(lake, proxy.URL)
 	signed.Catalog.Credential = ""
 	signed.Catalog.SigV4, signed.Catalog.SigningName, signed.Catalog.SigningRegion = true, "s3tables", lake.Region
 	c := catalogtest.Open(t, signed)
@@ -232,6 +235,52 @@ func TestTLS_CustomCACertificate(t *testing.T) {
 		_, err = registry.Open(t.Context(), o)
 		require.ErrorContains(t, err, "read CA certificates")
 	})
+}
+
+func TestTLS_UnknownAuthority(t *testing.T) {
+	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true})
+	ident := catalogtest.CreateTable(t, catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI)), lake.Namespace, "t")
+	readMetadata := func(t *testing.T, s catalog.Settings) error {
+		c, err := registry.Open(t.Context(), catalog.Options{Catalog: s})
+		if err != nil {
+			return err
+		}
+		defer func() { require.NoError(t, c.Close()) }()
+
+		tbl := catalogtest.Load(t, c, ident)
+		files, err := tbl.FS(t.Context())
+		require.NoError(t, err)
+		_, err = metadatafile.Read(files, tbl.MetadataLocation())
+		return err
+	}
+
+	// announce makes the catalog behind proxy name its own address and that of its signer.
+	announce := func(t *testing.T, proxy *testenv.Proxy, uri, signer string) {
+		proxy.Handle(setProperties(t, "/v1/config", "overrides", map[string]any{"uri": uri}))
+		proxy.Handle(setProperties(t, "/tables/t", "config", map[string]any{"signer.uri": signer, "s3.signer.uri": signer}))
+	}
+
+	for name, useServer := range map[string]func(t *testing.T, s *catalog.Settings, url string){
+		"catalog":      func(_ *testing.T, s *catalog.Settings, url string) { s.URI, s.Credential = url, "" },
+		"token server": func(_ *testing.T, s *catalog.Settings, url string) { s.OAuth2ServerURI = url + "/v1/oauth/tokens" },
+		"remote signer": func(t *testing.T, s *catalog.Settings, url string) {
+			proxy := testenv.NewProxy(t, lake.CatalogURI)
+			announce(t, proxy, proxy.URL, url)
+			s.URI = proxy.URL
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			backend := testenv.NewProxy(t, lake.CatalogURI)
+			server := testenv.NewTLSServer(t, backend)
+			announce(t, backend, server.URL, server.URL)
+			s := catalogtest.LakeOptions(lake, lake.CatalogURI).Catalog
+			useServer(t, &s, server.URL)
+			server.RequireUnknownAuthority(t, readMetadata(t, s))
+
+			s.CACert = server.CACert
+			require.NoError(t, readMetadata(t, s))
+		})
+	}
 }
 
 func TestTimeout_AppliesWithoutDeadline(t *testing.T) {

@@ -2,14 +2,10 @@ package rest_test
 
 import (
 	"encoding/json"
-	"encoding/pem"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -29,12 +25,8 @@ func terminateTLS(t *testing.T, target string) (uri, caCert string) {
 	require.NoError(t, err)
 	proxy, transport := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: u.Scheme, Host: u.Host}), &http.Transport{DisableKeepAlives: true}
 	proxy.Transport = transport
-	server := httptest.NewTLSServer(proxy)
-	t.Cleanup(server.Close)
-
-	caCert = filepath.Join(t.TempDir(), "ca.pem")
-	require.NoError(t, os.WriteFile(caCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	return server.URL + u.Path, caCert
+	server := testenv.NewTLSServer(t, proxy)
+	return server.URL + u.Path, server.CACert
 }
 
 // setProperties returns a rule that adds properties to a section of the responses for a path suffix.

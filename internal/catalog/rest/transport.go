@@ -125,7 +125,7 @@ func (t *transport) newRetryingTransport() *retryablehttp.RoundTripper {
 		CheckRetry: func(ctx context.Context, resp *http.Response, err error) (bool, error) {
 			terminal := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) ||
 				errors.Is(err, httpapi.ErrResponseTooLarge) || errors.Is(err, store.ErrReadLimit) || errors.Is(err, errDowngrade) ||
-				errors.Is(err, errHeaderRead) || errors.Is(err, errCachedVersion)
+				errors.Is(err, errHeaderRead) || errors.Is(err, errCachedVersion) || store.IsCertificateError(err)
 			_, hasResponded := t.http.Server()
 			neverReached := err != nil && !hasResponded && !errors.Is(err, io.EOF)
 			if terminal || neverReached {

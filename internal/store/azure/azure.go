@@ -30,9 +30,13 @@ func New(pool *transport.Pool, o store.Options, props map[string]string) *remote
 		Retry:           policy.RetryOptions{MaxRetries: cmp.Or(int32(o.S3.MaxAttempts-1), -1)},
 		PerCallPolicies: []policy.Policy{retryHistoryPolicy{}},
 		// Per-retry policies run after the policy that sets the token.
-		PerRetryPolicies: []policy.Policy{copySourceAuthPolicy{}},
+		PerRetryPolicies: []policy.Policy{copySourceAuthPolicy{}, certificatePolicy{}},
 	}}
-	tokenOptions := azcore.ClientOptions{Retry: policy.RetryOptions{MaxRetries: conf.Retry.MaxRetries, TryTimeout: o.S3.CredentialTimeout()}}
+	tokenOptions := azcore.ClientOptions{
+		Transport:        pool.HTTP(nil),
+		Retry:            policy.RetryOptions{MaxRetries: conf.Retry.MaxRetries, TryTimeout: o.S3.CredentialTimeout()},
+		PerRetryPolicies: []policy.Policy{certificatePolicy{}},
+	}
 
 	var mu sync.Mutex
 	opened := map[string]*container.Client{}
@@ -177,6 +181,15 @@ type retryHistoryPolicy struct{}
 // Do implements policy.Policy.
 func (retryHistoryPolicy) Do(req *policy.Request) (*http.Response, error) {
 	return req.WithContext(transport.WithRetryHistory(req.Raw().Context())).Next() //nolint:wrapcheck // A policy passes errors through.
+}
+
+// certificatePolicy keeps the SDK from retrying a certificate that failed verification.
+type certificatePolicy struct{}
+
+// Do implements policy.Policy.
+func (certificatePolicy) Do(req *policy.Request) (*http.Response, error) {
+	resp, err := req.Next()
+	return resp, transport.MarkCertificateError(err)
 }
 
 // copySourceAuthPolicy authorizes the source of a copy with the request's own OAuth token.

@@ -23,6 +23,9 @@ func TranslateError(err error) error {
 	if errors.Is(err, store.ErrNoAWSCredentials) {
 		return store.ErrNoAWSCredentials
 	}
+	if store.IsCertificateError(err) {
+		return &store.Error{Err: err, StoreWide: true, Advice: store.CertificateHint(err)}
+	}
 	if signErr, ok := errors.AsType[*store.SignError](err); ok {
 		if signErr.Temporary() {
 			return &store.Error{Err: err, NoResponse: true}

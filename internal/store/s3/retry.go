@@ -65,3 +65,14 @@ func addRetryHistory(stack *middleware.Stack) error {
 		})
 	return stack.Initialize.Add(start, middleware.Before) //nolint:wrapcheck // The SDK names the operation.
 }
+
+// stopAtCertificateError keeps an AWS client from retrying a certificate that failed verification. The SDK
+// would treat it like any other connection failure.
+func stopAtCertificateError(stack *middleware.Stack) error {
+	mark := middleware.DeserializeMiddlewareFunc("StopAtCertificateError",
+		func(ctx context.Context, in middleware.DeserializeInput, next middleware.DeserializeHandler) (middleware.DeserializeOutput, middleware.Metadata, error) {
+			out, metadata, err := next.HandleDeserialize(ctx, in)
+			return out, metadata, transport.MarkCertificateError(err)
+		})
+	return stack.Deserialize.Add(mark, middleware.After) //nolint:wrapcheck // The SDK names the operation.
+}

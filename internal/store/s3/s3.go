@@ -114,10 +114,18 @@ func (c *Connector) Unsigned(ctx context.Context, endpoint string, httpClient *h
 
 // LoadAWSConfig loads the region, credentials and profile from o and the AWS default chain.
 func LoadAWSConfig(ctx context.Context, o store.S3Options) (aws.Config, error) {
-	credentialClient := awshttp.NewBuildableClient().WithTimeout(o.CredentialTimeout()) // S3 requests use another client.
+	roots, err := transport.RootCAs(o.CACert)
+	if err != nil {
+		return aws.Config{}, err
+	}
+
+	// S3 requests use another client.
+	credentialClient := awshttp.NewBuildableClient().WithTimeout(o.CredentialTimeout()).
+		WithTransportOptions(func(t *http.Transport) { t.TLSClientConfig.RootCAs = roots })
 	loadOptions := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(credentialClient),
 		config.WithEndpointCredentialOptions(func(eo *endpointcreds.Options) { eo.HTTPClient = credentialClient }),
+		config.WithAPIOptions([]func(*middleware.Stack) error{stopAtCertificateError}),
 		config.WithLogger(logging.Nop{}), // The default writes plain text to stderr.
 		config.WithRegion(o.Region),
 		config.WithSharedConfigProfile(o.Profile),

@@ -69,7 +69,7 @@ type signingRetryer struct{ aws.RetryerV2 }
 // IsErrorRetryable classifies a *SignError itself and leaves other errors to the SDK.
 func (r signingRetryer) IsErrorRetryable(err error) bool {
 	if signErr, ok := errors.AsType[*store.SignError](err); ok {
-		return signErr.Temporary()
+		return signErr.Temporary() && !store.IsCertificateError(err)
 	}
 	return r.RetryerV2.IsErrorRetryable(err)
 }

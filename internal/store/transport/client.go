@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/backoff"
+	"compactor/internal/store"
 )
 
 // Client sends the attempts of a backend, below the retry loop of its SDK. It applies the
@@ -154,6 +155,25 @@ func (shutdownError) CanceledError() bool { return true }
 
 // NonRetriable keeps the Azure SDK from retrying.
 func (shutdownError) NonRetriable() {}
+
+// MarkCertificateError returns an error that the SDKs do not retry if err is about a certificate that failed
+// verification. It returns any other error unchanged.
+func MarkCertificateError(err error) error {
+	if store.IsCertificateError(err) {
+		return certificateError{err}
+	}
+	return err
+}
+
+type certificateError struct{ error }
+
+func (e certificateError) Unwrap() error { return e.error }
+
+// RetryableError keeps the AWS SDK from retrying.
+func (certificateError) RetryableError() bool { return false }
+
+// NonRetriable keeps the Azure SDK from retrying.
+func (certificateError) NonRetriable() {}
 
 const warningInterval = 30 * time.Second
 

@@ -94,25 +94,37 @@ func (p *Pool) CloseIdle() {
 // empty, the certificates in that PEM file.
 func New(caCert string) (*http.Transport, error) {
 	const connectTimeout, maxIdlePerHost = 10 * time.Second, 128
-	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if caCert != "" {
-		pem, err := os.ReadFile(caCert)
-		if err != nil {
-			return nil, fmt.Errorf("read CA certificates: %w", err)
-		}
-		if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
-			conf.RootCAs = x509.NewCertPool()
-		}
-		if !conf.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("read CA certificates %s: no PEM certificate found", caCert)
-		}
+	roots, err := RootCAs(caCert)
+	if err != nil {
+		return nil, err
 	}
 
 	return &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout, KeepAlive: 30 * time.Second}).DialContext,
-		TLSClientConfig: conf, TLSHandshakeTimeout: connectTimeout,
+		TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots}, TLSHandshakeTimeout: connectTimeout,
 		MaxIdleConns: 2 * maxIdlePerHost, MaxIdleConnsPerHost: maxIdlePerHost, IdleConnTimeout: 50 * time.Second,
 	}, nil
+}
+
+// RootCAs returns the system's certificates and those in the PEM file caCert. If caCert is empty, it returns
+// nil, for which crypto/tls uses the system's.
+func RootCAs(caCert string) (*x509.CertPool, error) {
+	if caCert == "" {
+		return nil, nil //nolint:nilnil // A nil pool selects the default.
+	}
+
+	pem, err := os.ReadFile(caCert)
+	if err != nil {
+		return nil, fmt.Errorf("read CA certificates: %w", err)
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	if !roots.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("read CA certificates %s: no PEM certificate found", caCert)
+	}
+	return roots, nil
 }
 
 // meteredConn reports the bytes that it transfers.
