@@ -11,7 +11,7 @@
 #   SMOKE_S3_ACCESS_KEY_ID       access key (default: vended credentials or remote signing)
 #   SMOKE_S3_SECRET_ACCESS_KEY
 #   SMOKE_POSTGRES               superuser connection string of a scratch database, in which the
-#                                test installs the bakery (default: file locks)
+#                                test installs the bakery and sets its window (default: file locks)
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

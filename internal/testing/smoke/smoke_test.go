@@ -6,12 +6,15 @@ package smoke
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -34,7 +37,13 @@ import (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-const realm = "smoke"
+const (
+	realm      = "smoke"
+	writerName = "smoke writer"
+
+	// commandTimeout ends a command that hangs, so that the test can still print its output.
+	commandTimeout = 10 * time.Minute
+)
 
 // settings holds the addresses and credentials of the servers.
 type settings struct {
@@ -52,14 +61,18 @@ func TestSmoke(t *testing.T) {
 		Postgres: os.Getenv("SMOKE_POSTGRES"),
 	}
 	if s.CatalogURI == "" {
-		lake := testenv.SharedLake(t)
-		s = settings{
-			CatalogURI: lake.CatalogURI, Credential: lake.AccessKey + ":" + lake.SecretKey, Warehouse: lake.Warehouse,
-			S3Endpoint: lake.S3Endpoint, S3Region: lake.Region, AccessKey: lake.AccessKey, SecretKey: lake.SecretKey,
-			Postgres: testenv.Postgres(t).DSN,
-		}
+		s = localSettings(t)
 	}
 	runSmoke(t, s)
+}
+
+func localSettings(t *testing.T) settings {
+	lake := testenv.SharedLake(t)
+	return settings{
+		CatalogURI: lake.CatalogURI, Credential: lake.AccessKey + ":" + lake.SecretKey, Warehouse: lake.Warehouse,
+		S3Endpoint: lake.S3Endpoint, S3Region: lake.Region, AccessKey: lake.AccessKey, SecretKey: lake.SecretKey,
+		Postgres: testenv.Postgres(t).DSN,
+	}
 }
 
 // With soft deletion, Lakekeeper forbids clients to delete files. Without STS, it signs their
@@ -78,25 +91,45 @@ type job struct {
 	writer claim.Claimer // takes the claim as another writer of the table
 }
 
-// runSmoke creates a table, runs every step and drops the table. On failure, the table is kept for
-// debugging.
-func runSmoke(t *testing.T, s settings) {
+// newJob creates a fragmented table in a new namespace.
+func newJob(t *testing.T, s settings) job {
 	dir := t.TempDir()
 	j := job{binary: testenv.CompactorBinary(t), ident: table.Identifier{"smoke_" + strings.ToLower(rand.Text()[:8]), "events"}}
 	j.env = slices.Concat(os.Environ(), s.writeConfig(t, dir))
 	j.cat = s.openCatalog(t)
 	j.writer = j.openWriter(t, s, dir)
-	ctx, name := storetest.Context(t.Context(), j.cat.Store()), strings.Join(j.ident, ".")
-	t.Logf("creating %s", name)
+
+	ctx := storetest.Context(t.Context(), j.cat.Store())
+	t.Logf("creating %s", j.name())
 	_, err := demo.Create(ctx, j.cat.Client(), j.ident)
 	require.NoError(t, err)
 	require.NoError(t, demo.Fill(ctx, j.cat, j.ident))
+	return j
+}
+
+func (j job) name() string { return strings.Join(j.ident, ".") }
+
+func (j job) key() claim.Key {
+	return claim.Key{Realm: realm, Namespace: j.ident[:1], Table: j.ident[1]}
+}
+
+func (j job) drop(t *testing.T) {
+	t.Helper()
+	ctx := storetest.Context(t.Context(), j.cat.Store())
+	require.NoError(t, j.cat.Client().DropTable(ctx, j.ident))
+	require.NoError(t, j.cat.Client().DropNamespace(ctx, j.ident[:1]))
+}
+
+// runSmoke creates a table, runs every step and drops the table. On failure, the table is kept for
+// debugging.
+func runSmoke(t *testing.T, s settings) {
+	j := newJob(t, s)
+	name := j.name()
 	before := j.loadState(t)
 	require.Equal(t, []int{500, 3, 21, 197938}, []int{len(before.data), len(before.deletes), before.snapshots, int(before.rows.Rows)})
 
 	// The store's clock counts seconds, so the orphan is planted well before it is removed.
-	orphan := before.table.Location() + "/data/orphan.parquet"
-	require.NoError(t, fileSystem(t, before.table).WriteFile(orphan, []byte("PAR1")))
+	plantOrphan(t, before.table)
 
 	j.run(t, 0, "config", "validate")
 	j.run(t, 0, "inspect", name)
@@ -106,16 +139,16 @@ func runSmoke(t *testing.T, s settings) {
 	require.Equal(t, before.table.MetadataLocation(), j.loadState(t).table.MetadataLocation(), "the table must be unchanged")
 
 	// The first run compacts the table, and the second is a no-op.
-	var after tableState
-	report := j.runBetweenWriters(t, 1, func(bool) { after = j.loadState(t) }, "run", "--output", "json", name)
-	requireReport(t, report, "done", demo.Files)
+	requireReport(t, j.runBetweenWriters(t, 1, "run", "--output", "json", name), "done", demo.Files)
+	after := j.loadState(t)
 	require.Len(t, after.data, len(demo.Regions()))
 	require.Empty(t, after.deletes)
 	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
 	requireReport(t, j.run(t, 0, "run", "--output", "json", name), "nothing-to-do", 0)
 
 	// Expiration removes the older snapshots and their files, except those that the tag references.
-	j.runBetweenWriters(t, 1, func(bool) { after = j.loadState(t) }, "expire", "--older-than", "0s", name)
+	j.runBetweenWriters(t, 1, "expire", "--older-than", "0s", name)
+	after = j.loadState(t)
 	require.Equal(t, 2, after.snapshots)
 	require.Equal(t, []any{before.rows, before.tagged}, []any{after.rows, after.tagged})
 	for _, path := range before.data {
@@ -124,12 +157,10 @@ func runSmoke(t *testing.T, s settings) {
 
 	j.run(t, 0, "manifests", name)
 	j.replaceStatistics(t, name, after.table)
-	j.removeOrphan(t, name, after.table, orphan)
+	j.removeOrphan(t, name, after.table)
 	j.run(t, 0, "compact", name)
 	require.Equal(t, before.rows, j.loadState(t).rows)
-
-	require.NoError(t, j.cat.Client().DropTable(ctx, j.ident))
-	require.NoError(t, j.cat.Client().DropNamespace(ctx, j.ident[:1]))
+	j.drop(t)
 }
 
 // replaceStatistics computes statistics for one column and then for all, and checks what the catalog stored.
@@ -145,9 +176,16 @@ func (j job) replaceStatistics(t *testing.T, name string, tbl *table.Table) {
 	require.Greater(t, len(stored[0].BlobMetadata), 1)
 }
 
+func orphanPath(tbl *table.Table) string { return tbl.Location() + "/data/orphan.parquet" }
+
+func plantOrphan(t *testing.T, tbl *table.Table) {
+	t.Helper()
+	require.NoError(t, fileSystem(t, tbl).WriteFile(orphanPath(tbl), []byte("PAR1")))
+}
+
 // removeOrphan expects orphans to remove a file under the claim, or to explain itself if the catalog
 // signs no list requests.
-func (j job) removeOrphan(t *testing.T, name string, tbl *table.Table, orphan string) {
+func (j job) removeOrphan(t *testing.T, name string, tbl *table.Table) {
 	t.Helper()
 	for _, err := range fileSystem(t, tbl).List(t.Context(), tbl.Location()) {
 		if errors.As(err, new(*store.SignError)) {
@@ -156,8 +194,11 @@ func (j job) removeOrphan(t *testing.T, name string, tbl *table.Table, orphan st
 		}
 		require.NoError(t, err)
 	}
-	observe := func(claimed bool) { require.Equal(t, !claimed, exists(t, tbl, orphan)) }
-	j.runBetweenWriters(t, 0, observe, "orphans", "--older-than", "0s", "--risk-deleting-files-in-flight", name)
+
+	// A yield can abandon a slow delete, which the store may then execute during another writer's claim.
+	require.True(t, exists(t, tbl, orphanPath(tbl)))
+	j.runBetweenWriters(t, 0, "orphans", "--max-hold", "0", "--older-than", "0s", "--risk-deleting-files-in-flight", name)
+	require.False(t, exists(t, tbl, orphanPath(tbl)))
 }
 
 // openWriter installs the bakery, unless the test uses file locks, and returns a claimer.
@@ -167,55 +208,99 @@ func (j job) openWriter(t *testing.T, s settings, dir string) claim.Claimer {
 		j.run(t, 0, "claim", "install", "--node", "smoke")
 		cfg = claim.Config{Mode: claim.ModeBakery, DSN: s.Postgres}
 	}
+	cfg.Holder = writerName
 	writer, err := claim.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, writer.Close()) })
 	return writer
 }
 
-// runBetweenWriters queues compactor behind one writer and ahead of another, and returns its output.
-// compactor must make the given number of commits, all under its claim. Each writer calls observe while it
-// holds the claim; the argument reports whether compactor has had its turn.
-func (j job) runBetweenWriters(t *testing.T, commits int, observe func(claimed bool), args ...string) []byte {
+// runBetweenWriters runs compactor in competition with other writers, and returns its standard output.
+// compactor must make the given number of commits, and change the table only under its claim.
+func (j job) runBetweenWriters(t *testing.T, commits int, args ...string) []byte {
 	t.Helper()
-	key := claim.Key{Realm: realm, Namespace: j.ident[:1], Table: j.ident[1]}
-	first, err := j.writer.Acquire(t.Context(), key, claim.AcquireOptions{})
+	before := j.observe(t)
+	output, err := j.takeTurns(t, args...)
 	require.NoError(t, err)
-	before := j.metadataFiles(t)
-
-	wait := j.start(t, 0, args...)
-	require.Eventually(t, func() bool {
-		status, err := j.writer.Status(t.Context(), key)
-		return err == nil && len(status.Waiters) > 0
-	}, 2*time.Minute, 100*time.Millisecond, "compactor must queue for the claim")
-	require.Equal(t, before, j.metadataFiles(t))
-	observe(false)
-
-	second, err := j.writer.Acquire(t.Context(), key, claim.AcquireOptions{
-		OnWait: func(claim.Waiting) { assert.NoError(t, first.Release(t.Context())) },
-	})
-	require.NoError(t, err)
-	after := j.metadataFiles(t)
-	require.Equal(t, commits, slices.Index(after, before[0]), "commits under the claim")
-	observe(true)
-	require.NoError(t, second.Release(t.Context()))
-
-	output := wait()
-	require.Equal(t, after, j.metadataFiles(t))
+	require.Equal(t, commits, slices.Index(j.observe(t).metadataFiles, before.metadataFiles[0]), "number of commits")
 	return output
 }
 
-// metadataFiles returns the table's metadata files, newest first. Each commit adds one.
-func (j job) metadataFiles(t *testing.T) (files []string) {
+var errUnclaimedChange = errors.New("compactor changed the table while another writer held the claim")
+
+// takeTurns runs compactor, and holds the claim as another writer except for one turn each time that
+// compactor queues. It returns compactor's standard output, or errUnclaimedChange.
+//
+// compactor may need any number of turns. It yields the claim to the waiting writer after claim.max_hold,
+// and whenever it has to retry a request, and then queues again to commit.
+func (j job) takeTurns(t *testing.T, args ...string) ([]byte, error) {
+	t.Helper()
+	held, err := j.writer.Acquire(t.Context(), j.key(), claim.AcquireOptions{})
+	require.NoError(t, err)
+	defer func() { assert.NoError(t, held.Release(t.Context())) }()
+	before := j.observe(t)
+	p := j.start(t, args...)
+
+	for {
+		hasExited := j.awaitQueuedOrExited(t, p)
+		after := j.observe(t)
+		if !reflect.DeepEqual(before, after) {
+			return nil, fmt.Errorf("%w: it was %s, and is now %s", errUnclaimedChange, before, after)
+		}
+		if hasExited {
+			return p.wait(t, 0), nil
+		}
+
+		// The next writer queues before this writer releases, so the claim is never free.
+		next, err := j.writer.Acquire(t.Context(), j.key(), claim.AcquireOptions{
+			OnWait: func(claim.Waiting) { assert.NoError(t, held.Release(t.Context())) },
+		})
+		require.NoError(t, err)
+		held = next
+		before = j.observe(t)
+	}
+}
+
+// awaitQueuedOrExited waits until compactor queues for the claim or exits.
+func (j job) awaitQueuedOrExited(t *testing.T, p *process) (hasExited bool) {
+	for {
+		select {
+		case <-p.exited:
+			return true
+		case <-time.After(100 * time.Millisecond):
+		}
+
+		status, err := j.writer.Status(t.Context(), j.key())
+		if err != nil {
+			t.Logf("cannot read the claim's status; retrying: %v", err)
+		} else if len(status.Waiters) > 0 {
+			return false
+		}
+	}
+}
+
+// observation is the part of a table that compactor may change only under the claim.
+type observation struct {
+	metadataFiles []string // Newest first. Each commit adds one.
+	hasOrphan     bool
+}
+
+func (o observation) String() string {
+	return fmt.Sprintf("%s (orphan exists: %t)", o.metadataFiles[0], o.hasOrphan)
+}
+
+func (j job) observe(t *testing.T) observation {
 	t.Helper()
 	tbl, err := j.cat.LoadTable(t.Context(), j.ident)
 	require.NoError(t, err)
+
+	var files []string
 	for entry := range tbl.Metadata().PreviousFiles() {
 		files = append(files, entry.MetadataFile)
 	}
 	files = append(files, tbl.MetadataLocation())
 	slices.Reverse(files)
-	return files
+	return observation{metadataFiles: files, hasOrphan: exists(t, tbl, orphanPath(tbl))}
 }
 
 // writeConfig writes a configuration file and returns environment variables for its path and
@@ -231,12 +316,11 @@ func (s settings) writeConfig(t *testing.T, dir string) []string {
 		storage["s3"] = s3
 	}
 
-	claims := section{"mode": "bakery", "realm": realm}
+	// A claim's lease is half of the window. A busy machine can stall for longer than the default of 10 seconds.
+	claims := section{"mode": "bakery", "realm": realm, "window": "2m"}
 	if s.Postgres == "" {
 		claims = section{"mode": "file", "dir": dir, "realm": realm}
 	}
-
-	claims["max_hold"] = "30m" // Even on a slow machine, compactor must not yield to the queued writer.
 
 	raw, err := yaml.Marshal(section{
 		"catalog": section{"type": "rest", "uri": s.CatalogURI, "warehouse": s.Warehouse}, "storage": storage, "claim": claims,
@@ -276,23 +360,51 @@ func (s settings) openCatalog(t *testing.T) *catalog.Catalog {
 // run runs compactor, checks its exit code and returns its standard output.
 func (j job) run(t *testing.T, want int, args ...string) []byte {
 	t.Helper()
-	return j.start(t, want, args...)()
+	return j.start(t, args...).wait(t, want)
 }
 
-// start is like run, but returns a function that waits for the result.
-func (j job) start(t *testing.T, want int, args ...string) (wait func() []byte) {
+// process is a run of compactor. Read its other fields only after exited is closed.
+type process struct {
+	exited         chan struct{}
+	stdout, stderr bytes.Buffer
+	state          *os.ProcessState
+}
+
+// start starts compactor. If the test fails for any reason, it prints compactor's output.
+func (j job) start(t *testing.T, args ...string) *process {
 	t.Helper()
-	t.Logf("compactor %s", strings.Join(args, " "))
-	cmd := exec.CommandContext(t.Context(), j.binary, args...)
-	var stdout, stderr bytes.Buffer
-	cmd.Env, cmd.Stdout, cmd.Stderr = j.env, &stdout, &stderr
+	command := "compactor " + strings.Join(args, " ")
+	t.Log(command)
+
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
+	t.Cleanup(cancel)
+	p := &process{exited: make(chan struct{})}
+	cmd := exec.CommandContext(ctx, j.binary, args...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = j.env, &p.stdout, &p.stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // "claim exec" must stop its child.
+	cmd.WaitDelay = 30 * time.Second
 	require.NoError(t, cmd.Start())
 
-	return func() []byte {
-		err := cmd.Wait()
-		require.Equal(t, want, cmd.ProcessState.ExitCode(), "%v: %s%s", err, &stdout, &stderr)
-		return stdout.Bytes()
-	}
+	go func() {
+		defer close(p.exited)
+		_ = cmd.Wait() // The state has the exit code.
+		p.state = cmd.ProcessState
+	}()
+	t.Cleanup(func() {
+		<-p.exited
+		if t.Failed() {
+			t.Logf("output of %s (%s):\n%s%s", command, p.state, &p.stderr, &p.stdout)
+		}
+	})
+	return p
+}
+
+// wait waits for compactor to exit, checks its exit code and returns its standard output.
+func (p *process) wait(t *testing.T, want int) []byte {
+	t.Helper()
+	<-p.exited
+	require.Equal(t, want, p.state.ExitCode(), "exit code")
+	return p.stdout.Bytes()
 }
 
 // requireReport checks the compaction step's status and input file count in a JSON report.
