@@ -30,22 +30,16 @@ services:
     environment:
       POSTGRES_PASSWORD: postgres
     healthcheck:
-      test: [CMD-SHELL, pg_isready -U postgres]
+      # Use TCP. During initialization, a temporary server accepts connections on the Unix socket.
+      test: [CMD-SHELL, pg_isready -h 127.0.0.1 -U postgres]
       interval: 2s
       timeout: 5s
       retries: 30
 
   store:
-    # MinIO's own images were withdrawn. This builds one from the conda-forge
-    # package that the test suite uses (scripts/lib.sh).
     platform: linux/amd64
     build:
-      context: .
-      dockerfile_inline: |
-        FROM mambaorg/micromamba:2.3.3-debian12-slim
-        USER root
-        RUN micromamba install -y -n base -c conda-forge minio-server==2025.01.20.14.49.07 curl && micromamba clean -y --all
-        ENV PATH=/opt/conda/bin:/usr/local/bin:/usr/bin:/bin
+      context: minio
     # Each subdirectory is a bucket.
     entrypoint: [sh, -c, "mkdir -p /data/lake && exec minio server /data --address :9000"]
     environment:

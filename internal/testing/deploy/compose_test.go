@@ -2,6 +2,8 @@ package deploy
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
@@ -28,8 +30,11 @@ func TestCompose_PinsTestedVersions(t *testing.T) {
 	require.Len(t, version, 2)
 	minio := services["store"]
 	require.Empty(t, minio.Image, "MinIO's own images were withdrawn")
-	require.Contains(t, minio.Build.DockerfileInline, "minio-server=="+version[1]+" ")
-	require.Contains(t, minio.Build.DockerfileInline, " "+minio.HealthCheck.Test[1]+" ", "the health check's command must be installed")
+	require.Empty(t, minio.Build.DockerfileInline, "Compose cannot build that without Buildx")
+	dockerfile, err := os.ReadFile(filepath.Join(minio.Build.Context, minio.Build.Dockerfile))
+	require.NoError(t, err)
+	require.Contains(t, string(dockerfile), "minio-server=="+version[1]+" ")
+	require.Contains(t, string(dockerfile), " "+minio.HealthCheck.Test[1]+" ", "the health check's command must be installed")
 }
 
 func TestCompose_RemoteSigningDisablesSTS(t *testing.T) {
