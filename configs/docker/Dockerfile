@@ -4,7 +4,7 @@
 # To pin the base images, set BASE and BUILDER to digests (name@sha256:…).
 
 ARG BUILDER=golang:1-bookworm
-ARG BASE=gcr.io/distroless/static-debian12:nonroot
+ARG BASE=gcr.io/distroless/static-debian13:nonroot
 
 # Cross-compile on the build platform.
 FROM --platform=$BUILDPLATFORM ${BUILDER} AS build
