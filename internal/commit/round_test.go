@@ -226,7 +226,7 @@ func TestBookmarks_SearchEndsAtAnotherWriter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := steptest.New(t, steptest.Options{})
 			f.CreateTable(f.Ident, steptest.WithProps("compactor.bookmark-keys", "watermark"))
-			f.Settings["defaults.bookmark_keys"] = "unused" // It overrides the policy, but not the owner's keys.
+			f.Settings["defaults.bookmark_keys"] = "unused" // A flag does not override the owner's keys.
 			appendBatch(f, table.MainBranch, 1)
 			appendBatch(f, table.MainBranch, 2)
 			f.AppendToBranch(table.MainBranch, 0)

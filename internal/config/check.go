@@ -96,9 +96,12 @@ func checkDSN(dsn DSN) error {
 	}
 }
 
-// checkBookmarkKeys rejects a list with a summary key that compactor's snapshots must not repeat.
+// checkBookmarkKeys rejects a list in another syntax, or with a summary key that compactor's snapshots must not repeat.
 func checkBookmarkKeys(raw string) error {
 	for _, key := range textfmt.SplitList(raw) {
+		if strings.ContainsAny(key, " \t;\"'[]") {
+			return fmt.Errorf("%q does not look like a summary key; separate keys with commas, without quotes or brackets", key)
+		}
 		if err := bookmark.CheckRepeatable(key); err != nil {
 			return err
 		}

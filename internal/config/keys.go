@@ -206,7 +206,7 @@ func policyKeys() []*key {
 		"or a version-hint.text file. If that system is still in use, it can lose data."}
 	bookmarks := &key{name: keyBookmarks, defDoc: "only the keys of ClickHouse, Materialize and AutoMQ", validate: checkBookmarkKeys,
 		doc: "Snapshot summary keys, such as \"watermark, batch-id\", in which your own jobs record their progress. Every snapshot that compactor adds repeats them, " +
-			"so that a job finds them in the current snapshot. The keys in a table's own property are always repeated too."}
+			"so that a job finds them in the current snapshot. Unlike other settings, the lists from the defaults, matching entries and the table property add up."}
 	return slices.Concat([]*key{branch, external, bookmarks}, compactKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
 }
 

@@ -63,7 +63,7 @@ func (c *Config) SetForTable(table string, props map[string]string, key string) 
 //
 // If part is not empty, only that policy section (such as "expire") or key is checked. An unknown
 // property belongs to the section that it names, or else to that of the closest known property. A
-// likely misspelling of compactor.disabled belongs to every section.
+// likely misspelling of compactor.disabled or compactor.bookmark-keys belongs to every section.
 func (c *Config) CheckTable(table string, props map[string]string, part string) error {
 	p, origins, v := c.resolve(table, props)
 	known := []string{propertyName(keyDisabled)}
@@ -85,7 +85,10 @@ func (c *Config) CheckTable(table string, props map[string]string, part string) 
 			continue
 		}
 		if section, _, _ := strings.Cut(key, "."); fieldOf(&Policy{}, section) == nil {
-			key = strings.TrimPrefix(tablename.Nearest(name, known), propertyName(""))
+			key = strings.ReplaceAll(strings.TrimPrefix(tablename.Nearest(name, known), propertyName("")), "-", "_")
+		}
+		if strings.Contains(name, "bookmark") { // Any step's commit would drop the bookmark.
+			key = keyBookmarks
 		}
 		if appliesTo(part, key) {
 			v.add("", Origin{Kind: FromTableProperty, Name: name}, "unknown property%s", didYouMean("", name, known))
@@ -135,11 +138,17 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 
 	applyTablePolicy(&p, origins, owner)
 	p.Compact.dropLimitsOfOtherTarget(origins)
+	bookmarkKeys := slices.Concat(c.Defaults.BookmarkKeyList(), owner.BookmarkKeyList())
 	for _, t := range c.Tables {
 		if c.Matches(t.Match, table) {
 			applyTablePolicy(&p, origins, t)
+			bookmarkKeys = append(bookmarkKeys, t.BookmarkKeyList()...)
 		}
 	}
+
+	// Bookmark keys add up instead of overriding each other, because a key that is left out makes its job duplicate rows.
+	slices.Sort(bookmarkKeys)
+	p.BookmarkKeys = strings.Join(slices.Compact(bookmarkKeys), ", ")
 	return p, origins, invalid
 }
 

@@ -98,6 +98,21 @@ func TestPolicy_PropertiesOverrideOnlyDefaults(t *testing.T) {
 	assert.True(t, plain.Disabled("a.b", map[string]string{"compactor.disabled": "TRUE "}))
 }
 
+func TestPolicy_BookmarkKeysAddUp(t *testing.T) {
+	c := mustLoad(t, yamlSource(minimalYAML+`
+defaults: {bookmark_keys: "a, b"}
+tables: [{match: "sales.*", bookmark_keys: c}, {match: sales.orders, bookmark_keys: d}]
+`))
+	props := map[string]string{"compactor.bookmark-keys": "e,a"}
+	assert.Equal(t, []string{"a", "b", "c", "d", "e"}, c.PolicyFor("sales.orders", props).BookmarkKeyList())
+	assert.Equal(t, []string{"a", "b"}, c.PolicyFor("hr.people", map[string]string{"compactor.bookmark-keys": ""}).BookmarkKeyList())
+	require.NoError(t, c.CheckTable("sales.orders", props, ""))
+
+	for _, list := range []string{"a b", "a;b", `"a"`, `["a"]`} {
+		require.ErrorContains(t, c.CheckTable("a.b", map[string]string{"compactor.bookmark-keys": list}, "manifests"), "separate keys with commas")
+	}
+}
+
 // An invalid compactor.disabled value blocks every step, because the owner may have meant to
 // disable maintenance.
 func TestCheckTable_InvalidDisabledProperty(t *testing.T) {
@@ -174,6 +189,9 @@ func TestCheckTable_UnknownPropertyScope(t *testing.T) {
 		"compactor.zzzzzzzzzzzzzzzzzzzzzzz": nil,
 		"compactor.disable":                 steps,
 		"compactor.enabled":                 steps,
+		"compactor.bookmark-key":            steps,
+		"compactor.compact.bookmark-keys":   steps,
+		"compactor.allow-externally-manage": steps,
 	} {
 		props := map[string]string{name: "1"}
 		require.ErrorContains(t, c.CheckTable("a.b", props, ""), "table property "+name+": unknown property")
