@@ -102,8 +102,8 @@ func (r *grouper) explainPartitions() (clauses string) {
 	}
 
 	if p.OlderSpecFiles > 0 {
-		clauses = fmt.Sprintf("; the current partition spec would divide %s of an older one, which compact --rewrite-all moves; "+
-			"so do compact --min-input-files and the sizes, and a move multiplies the files if the spec has more partitions", textfmt.Count(p.OlderSpecFiles, "data file"))
+		clauses = fmt.Sprintf("; the current partition spec would divide %s of an older one, so compaction keeps that spec; "+
+			"compact --rewrite-all moves the files, which multiplies them if the current spec has more partitions", textfmt.Count(p.OlderSpecFiles, "data file"))
 	}
 	if advice := p.Advice(r.options.TargetFileSize); advice != "" {
 		clauses += "; " + advice
