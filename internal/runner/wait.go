@@ -56,7 +56,7 @@ func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok
 			w.limit += unpublished.Retention
 			w.overdueAdvice = "; otherwise, schedule some runs outside of your audits"
 			if unpublished.Retention > 0 {
-				w.overdueAdvice = "; the branch's retention drops it only if snapshots are expired, and no job writes to it for that long"
+				w.overdueAdvice = "; the branch has outlasted its retention, either because jobs keep writing to it or because snapshots are not expired"
 			}
 		}
 		return w, true

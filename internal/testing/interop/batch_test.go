@@ -165,7 +165,7 @@ func TestClickHouse_IncrementalView(t *testing.T) {
 			require.Zero(t, code, log)
 			require.Equal(t, "done", steps[0].Status, steps[0].Reason)
 			h.mustRun("target", "expire", "--older-than", "0s")
-			require.Len(t, h.load("target").Metadata().Snapshots(), 1, "the cursor needs no history")
+			assert.Len(t, h.load("target").Metadata().Snapshots(), 1, "the cursor needs no history")
 		}
 	}
 }
