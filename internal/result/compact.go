@@ -106,6 +106,7 @@ type GroupPlan struct {
 	Bytes     int64    `json:"bytes"`
 	Rows      int64    `json:"rows"`
 	Outputs   int      `json:"expected_outputs"`
+	Reason    string   `json:"reason"` // why the group was selected
 	// Repartitions is true if the rows move to the current partition spec. Each partition that they belong to then gets
 	// its own files, so Outputs is only a lower bound.
 	Repartitions bool `json:"repartitions,omitempty"`

@@ -305,7 +305,9 @@ func addGroups(r *result.Plan, tbl *table.Table, p *planner.Plan) {
 			continue
 		}
 
-		gp := result.GroupPlan{ID: g.ID, SpecID: g.SpecID, Partition: g.Partition, Bytes: g.Bytes, Rows: g.Rows, Outputs: g.Outputs, Repartitions: repartitions}
+		gp := result.GroupPlan{
+			ID: g.ID, SpecID: g.SpecID, Partition: g.Partition, Bytes: g.Bytes, Rows: g.Rows, Outputs: g.Outputs, Reason: g.Reason, Repartitions: repartitions,
+		}
 		for _, f := range g.Files {
 			gp.Files = append(gp.Files, f.Data.FilePath())
 		}
