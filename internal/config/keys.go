@@ -260,7 +260,7 @@ func compactKeys() []*key {
 		{name: "compact.delete_file_threshold", doc: "A data file with at least this many delete files is a candidate.",
 			def: "0", low: "1", high: "1000000",
 			zeroDoc: "20 to 1000 equality delete files, unless they are converted"},
-		{name: "compact.delete_ratio_threshold", doc: "This ratio of deleted rows makes a data file a candidate. Without rewrite_deletes, an equality delete record counts as one row of the data it applies to.",
+		{name: "compact.delete_ratio_threshold", doc: "This ratio of deleted rows makes a data file a candidate. Unless the value is above the default, 9% are enough in a quiet partition, and as little as 2% in an old file. Without rewrite_deletes, an equality delete record counts as one row of the data it applies to.",
 			def: "0.3", low: "0.0001", high: "1"},
 		{name: "compact.rewrite_deletes", doc: "Convert equality deletes to position deletes, or to deletion vectors in format v3. A scan of over 200 million rows waits up to 19 hours for enough of them.",
 			def: "true"},

@@ -20,7 +20,10 @@ import (
 type backlog struct {
 	snapshot *snapshot.Snapshot
 	options  Options
+	ages     *fileAges
 	marked   map[*snapshot.Entry]bool
+	// markedForAge has the files of partitions whose partition-scoped deletes are too many only for the partition's age.
+	markedForAge map[*snapshot.Entry]bool
 	// lastDelete has the time at which the newest delete file was added, by scope.
 	lastDelete map[string]time.Time
 
@@ -38,8 +41,11 @@ func (b *backlog) reachesRatio(deleted, rows int64) bool {
 // globalScope is the scope of the equality deletes that apply to all partitions.
 const globalScope = ""
 
-func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) time.Time) *backlog {
-	b := &backlog{snapshot: s, options: o, marked: make(map[*snapshot.Entry]bool), lastDelete: make(map[string]time.Time)}
+func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) time.Time, ages *fileAges) *backlog {
+	b := &backlog{
+		snapshot: s, options: o, ages: ages,
+		marked: make(map[*snapshot.Entry]bool), markedForAge: make(map[*snapshot.Entry]bool), lastDelete: make(map[string]time.Time),
+	}
 	needed := s.NeededEquality(func(*snapshot.Entry) bool { return true })
 	for _, d := range s.Deletes.All {
 		matters := needed[d] || d.File.ContentType() != iceberg.EntryContentEqDeletes
@@ -85,8 +91,7 @@ const quietDeleteRatio = minGain / (1 + minGain)
 // delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
 func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
 	isQuiet := b.options.Now.Sub(b.lastDelete[e.Scope()]) >= quietPeriod
-	toleratesDeletes := b.options.DeleteRatioThreshold > defaultDeleteRatioThreshold
-	if !isQuiet || toleratesDeletes {
+	if !isQuiet || b.options.toleratesDeletes() {
 		return false
 	}
 	ratio := Ratio(deleted, rows)
@@ -97,6 +102,17 @@ func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bo
 // includes reports whether a data file with the given deletes should be rewritten.
 func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
 	return b.marked[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
+}
+
+// includesForAge reports whether a data file should be rewritten because it or its partition is too old for its deletes.
+// ratio counts the rows that the file's own position deletes or its deletion vector remove.
+func (b *backlog) includesForAge(e *snapshot.Entry, ratio float64) bool {
+	return b.markedForAge[e] || b.hasAged(ratio, e)
+}
+
+// hasAged reports whether files are too old for the given ratio of deleted rows.
+func (b *backlog) hasAged(ratio float64, files ...*snapshot.Entry) bool {
+	return !b.options.toleratesDeletes() && b.ages.justifyRewrite(ratio, files...)
 }
 
 // scale returns how many times more data files a scope has than were loaded. A batch that weighed
@@ -124,11 +140,19 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		newest = max(newest, d.Sequence)
 	}
 
-	if b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale) {
-		// The deletes can outlive the rewrite, but they cannot reference its outputs.
-		for _, e := range data {
-			b.marked[e] = e.Sequence < newest || (e.Sequence == newest && !isOutput(e))
-		}
+	var marks map[*snapshot.Entry]bool
+	switch {
+	case b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale):
+		marks = b.marked
+	case b.hasAged(Ratio(deleted, rows*scale), data...):
+		marks = b.markedForAge
+	default:
+		return
+	}
+
+	// The deletes can outlive the rewrite, but they cannot reference its outputs.
+	for _, e := range data {
+		marks[e] = e.Sequence < newest || (e.Sequence == newest && !isOutput(e))
 	}
 }
 

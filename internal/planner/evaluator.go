@@ -32,6 +32,7 @@ type evaluator struct {
 	schema     *iceberg.Schema
 	properties iceberg.Properties
 	addedAt    func(*snapshot.Entry) time.Time
+	ages       *fileAges
 	commits    map[int64]*table.Snapshot // the retained snapshots, by ID
 
 	highestRatio float64 // of deleted rows, in the files that were evaluated
@@ -60,6 +61,10 @@ func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
 	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
 	reachesRatio := deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 	m.tooManyDeletes = tooMany || backlog || reachesRatio
+	if !m.tooManyDeletes && applied.FileCount() > 0 {
+		m.agedDeletes = v.backlog.includesForAge(e, deleteRatio) // hasBacklog has set the backlog.
+		m.tooManyDeletes = m.agedDeletes
+	}
 
 	m.lacksLayout = m.small && lacksOrder(e, v.sorting) && !v.hasOwnRange(e)
 
@@ -131,7 +136,7 @@ func (v *evaluator) isCandidate(e *snapshot.Entry, m mark) bool {
 
 func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {
 	if v.backlog == nil {
-		v.backlog = findBacklog(v.snapshot, v.options, v.addedAt)
+		v.backlog = findBacklog(v.snapshot, v.options, v.addedAt, v.ages)
 	}
 	return v.backlog.includes(e, applied)
 }

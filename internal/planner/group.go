@@ -63,6 +63,7 @@ type Group struct {
 type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
 	small, large, tooManyDeletes bool
+	agedDeletes                  bool // tooManyDeletes is true only because of the file's age
 	overlaps                     bool // selected because it overlaps too many files
 	lacksLayout                  bool // not known to have the declared order, or the layout that coldfront.sort-key requires
 	longRowGroups                bool // known to lack ColdFront's layout, which justifies a rewrite of this file alone
@@ -115,6 +116,7 @@ func (g *Group) evaluate() string {
 	small := 0
 	large := 0
 	tooManyDeletes := 0
+	agedDeletes := 0
 	overlaps := 0
 	g.Bytes = 0
 	g.Rows = 0
@@ -126,6 +128,7 @@ func (g *Group) evaluate() string {
 		small += boolToInt(m.small)
 		large += boolToInt(m.large)
 		tooManyDeletes += boolToInt(m.tooManyDeletes)
+		agedDeletes += boolToInt(m.agedDeletes)
 		overlaps += boolToInt(m.overlaps)
 	}
 
@@ -141,6 +144,8 @@ func (g *Group) evaluate() string {
 		return "row groups exceed " + table.ParquetRowGroupLimitKey
 	case !progress:
 		return ""
+	case tooManyDeletes > 0 && agedDeletes == tooManyDeletes:
+		return fmt.Sprintf("too many deletes for the file's age in %d of %s", agedDeletes, textfmt.Count(files, "file"))
 	case tooManyDeletes > 0:
 		return fmt.Sprintf("too many deletes in %d of %s", tooManyDeletes, textfmt.Count(files, "file"))
 	case overlaps > 0 && files > 1:

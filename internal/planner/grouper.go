@@ -87,6 +87,9 @@ func (r *grouper) run() error {
 	found := len(p.Groups)
 	r.orderGroups()
 	p.Skipped = skipped
+	if !r.options.RewriteAll && slices.ContainsFunc(p.Groups, Group.hasAgedDeletes) {
+		p.Notes = append(p.Notes, agedDeletesNote)
+	}
 	if len(p.Groups) == 0 {
 		p.Reason = r.emptyReason(mostCandidates, active)
 		if found > 0 {

@@ -77,6 +77,7 @@ type Options struct {
 	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors
 	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
 	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
+	// Unless the value is above the default, lower ratios apply to position deletes in quiet partitions and in old files.
 	DeleteRatioThreshold float64
 	// ConvertDeletes declares that the caller converts equality deletes; see [NewConversion]. They then
 	// make a file a candidate only through DeleteFileThreshold.
@@ -206,6 +207,10 @@ func (o Options) validate() error {
 	}
 	return nil
 }
+
+// toleratesDeletes reports whether the user has raised the delete ratio threshold. That asks for fewer rewrites, so it
+// turns off the lower thresholds for quiet partitions and old files.
+func (o Options) toleratesDeletes() bool { return o.DeleteRatioThreshold > defaultDeleteRatioThreshold }
 
 // overlapBytes caps the input of a group of overlapping files.
 func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlapBytes, o.MaxSortBytes) }

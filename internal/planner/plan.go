@@ -32,7 +32,7 @@ type Plan struct {
 	Reason string
 	// Postponed counts the small files that are left alone to save work. Refresh does not set it.
 	Postponed Postponed
-	// Notes explain why files stay in a previous partition spec. Refresh does not set them.
+	// Notes explain why files stay in a previous partition spec, or are rewritten with few deletes. Refresh does not set them.
 	Notes []string
 	// Unused lists delete files that apply to no data file. The next commit removes them.
 	Unused []iceberg.DataFile
@@ -106,6 +106,7 @@ func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p.files = &evaluator{
 		snapshot: s, options: r.Options, sorting: r.Sorting, specs: manifest.NewSpecs(tbl.Metadata()), schema: tbl.Schema(), properties: tbl.Properties(),
 		addedAt: snapshot.AddedAt(tbl), commits: history.ByID(tbl.Metadata().Snapshots()),
+		ages: &fileAges{now: r.Options.Now, addedBy: snapshot.AddedBy(tbl), modified: r.Modified, undated: make(map[*snapshot.Entry]bool)},
 	}
 	return p
 }

@@ -90,7 +90,11 @@ func (r *grouper) explainDeletes() string {
 	if threshold == quietDeleteRatio {
 		limit = fmt.Sprintf("about %.0f%% in a quiet partition", 100*threshold)
 	}
-	return fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
+	clause := fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
+	if r.plan.files.ages.highestRatio >= ratio {
+		clause += fmt.Sprintf("; such a file is rewritten once it is about %.0f days old", maxDeleteAge.Hours()/24/ratio)
+	}
+	return clause
 }
 
 func (r *grouper) explainPartitions() (clauses string) {

@@ -74,7 +74,7 @@ func (r *replay) table() *table.Table {
 	for _, e := range r.entries {
 		if !seen[e.Sequence] {
 			seen[e.Sequence] = true
-			meta.snapshots = append(meta.snapshots, table.Snapshot{SequenceNumber: e.Sequence, TimestampMs: r.times[e.Sequence].UnixMilli()})
+			meta.snapshots = append(meta.snapshots, table.Snapshot{SnapshotID: e.Sequence, SequenceNumber: e.Sequence, TimestampMs: r.times[e.Sequence].UnixMilli()})
 		}
 	}
 	return table.New(table.Identifier{"db", "t"}, meta, "", nil, nil)
@@ -98,6 +98,7 @@ func (r *replay) add(content iceberg.ManifestEntryContent, part any, suffix stri
 	change(b)
 
 	e := snapshot.NewEntry(table.New(nil, r.meta, "", nil, nil), b.Build(), r.sequence)
+	e.SnapshotID = r.sequence
 	r.entries = append(r.entries, e)
 	return e
 }

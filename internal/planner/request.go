@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -22,6 +23,9 @@ type Request struct {
 	// Observed has the field ID of each partition's observed order by Entry.Scope, or 0 if it has none. It applies
 	// only without Sorting; see Plan.Unobserved.
 	Observed map[string]int
+	// Modified has the modification times of some data files in the object store, by path; see Plan.Undated. A zero time
+	// means that the store could not tell. The map is not modified once it is set.
+	Modified map[string]time.Time
 	// Where is the parsed Options.Where, or nil if that is empty or invalid.
 	Where iceberg.BooleanExpression
 	// SkipReason explains why no file of the table can be rewritten, or is empty.

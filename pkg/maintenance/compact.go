@@ -36,6 +36,7 @@ type CompactOptions struct {
 	// MinInputFiles is the number of candidates that justifies a group of any size. The default is 5.
 	MinInputFiles int `key:"defaults.compact.min_input_files"`
 	// DeleteRatioThreshold makes a file a candidate once this ratio of its rows is deleted. The default is 0.3.
+	// Unless the value is above that, lower ratios apply to old files and to partitions that no longer receive deletes.
 	DeleteRatioThreshold float64 `key:"defaults.compact.delete_ratio_threshold"`
 	// MinPartitionIdle skips partitions that were written to within this duration. The default is disabled.
 	MinPartitionIdle time.Duration `key:"defaults.compact.min_partition_idle"`

@@ -38,6 +38,25 @@ func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 	}
 }
 
+// AddedBy returns a function that gives the latest time at which a file can have been added to tbl. Unlike the estimate
+// of [AddedAt], it never makes a file seem older than it is.
+//
+// The time is exact if the snapshot that added the file is retained. Otherwise it is that of the first retained snapshot
+// with a higher sequence number, or the zero time if there is none.
+func AddedBy(tbl *table.Table) func(*Entry) (latest time.Time, isExact bool) {
+	snapshots := bySequence(tbl.Metadata().Snapshots())
+	byID := history.ByID(snapshots)
+	return func(e *Entry) (time.Time, bool) {
+		if added := byID[e.SnapshotID]; added != nil {
+			return time.UnixMilli(added.TimestampMs), true
+		}
+		if next := firstAfter(snapshots, max(e.fileSequence, e.Sequence)); next != nil {
+			return time.UnixMilli(next.TimestampMs), false
+		}
+		return time.Time{}, false
+	}
+}
+
 // HasEqualityDeletesSince reports whether a retained snapshot may have added an equality delete of s to the branch
 // after the given time.
 func (s *Snapshot) HasEqualityDeletesSince(tbl *table.Table, since time.Time) bool {
@@ -75,9 +94,7 @@ func commitTimes(tbl *table.Table, counts func(table.Snapshot) bool) func(fileSe
 	if tbl.Metadata().Version() == 1 { // Without sequence numbers, writes to other branches would count.
 		snapshots = history.Current(tbl.Metadata())
 	}
-	snapshots = slices.SortedFunc(slices.Values(snapshots), func(a, b table.Snapshot) int {
-		return cmp.Compare(a.SequenceNumber, b.SequenceNumber)
-	})
+	snapshots = bySequence(snapshots)
 	times := make(map[int64]int64)
 	for _, s := range snapshots {
 		var writtenAt int64
@@ -90,13 +107,28 @@ func commitTimes(tbl *table.Table, counts func(table.Snapshot) bool) func(fileSe
 	}
 
 	return func(fileSequence int64) int64 {
-		at, kept := times[fileSequence]
-		if !kept {
-			next := sort.Search(len(snapshots), func(i int) bool { return snapshots[i].SequenceNumber > fileSequence })
-			if next < len(snapshots) {
-				at = snapshots[next].TimestampMs
-			}
+		if at, kept := times[fileSequence]; kept {
+			return at
 		}
-		return at
+		if next := firstAfter(snapshots, fileSequence); next != nil {
+			return next.TimestampMs
+		}
+		return 0
 	}
+}
+
+// bySequence returns a copy of snapshots in ascending order of their sequence numbers.
+func bySequence(snapshots []table.Snapshot) []table.Snapshot {
+	return slices.SortedFunc(slices.Values(snapshots), func(a, b table.Snapshot) int {
+		return cmp.Compare(a.SequenceNumber, b.SequenceNumber)
+	})
+}
+
+// firstAfter returns the first snapshot with a higher sequence number than the given one, or nil. sorted is a result of bySequence.
+func firstAfter(sorted []table.Snapshot, sequence int64) *table.Snapshot {
+	i := sort.Search(len(sorted), func(i int) bool { return sorted[i].SequenceNumber > sequence })
+	if i == len(sorted) {
+		return nil
+	}
+	return &sorted[i]
 }

@@ -31,6 +31,7 @@ func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Pl
 		return nil, err
 	}
 	r.EarlierGroups = p.Request.EarlierGroups
+	r.Modified = p.Request.Modified
 	if len(r.Sorting.Keys) == 0 {
 		r.Observed = maps.Clone(p.Request.Observed)
 	}
@@ -89,7 +90,7 @@ func planSnapshot(ctx context.Context, tbl *table.Table, r planner.Request, s *s
 		return nil, err
 	}
 
-	p, err := planInObservedOrder(ctx, tbl, r, s)
+	p, err := planWithAges(ctx, tbl, r, s)
 	if err != nil {
 		return nil, err
 	}

@@ -5,8 +5,11 @@ package interop
 import (
 	"fmt"
 	"io/fs"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -35,6 +38,49 @@ func TestSpark_PositionDeletes(t *testing.T) {
 			h.assertCheckFindsCorruptions("t")
 			h.maintain("t", allReaders(), "id > 12", "s = 'changed'", "p IS NULL", "p = 'even/x'")
 			assert.Empty(t, tabletest.DeleteFilePaths(t, h.load("t")))
+		})
+	}
+}
+
+// The table is never quiet and stays far below 30% of deleted rows, so only the age of its file leads to a rewrite.
+func TestSpark_NightlyMergeIntoAnOldFile(t *testing.T) {
+	for _, version := range []int{2, 3} {
+		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
+			h := newHarness(t)
+			h.spark("t", fmt.Sprintf(`CREATE TABLE {t} USING iceberg TBLPROPERTIES ('format-version'='%d', 'write.merge.mode'='merge-on-read',
+				'compactor.compact.min-file-size'='1') AS SELECT id, 0 AS night FROM range(0, 1000, 1, 1)`, version))
+			first := tabletest.Files(t, h.load("t"))[0]
+
+			// Only the store knows that the file is a year old, because its snapshot expires at once.
+			store := testenv.NewProxy(t, h.lake.S3Endpoint)
+			store.Handle(testenv.Rule{
+				Match: testenv.MethodPath(http.MethodHead, strings.TrimPrefix(first, "s3:/")),
+				Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
+					header.Set("Last-Modified", time.Now().AddDate(-1, 0, 0).UTC().Format(http.TimeFormat))
+					return status, body
+				}),
+			})
+			proxied := *h.lake
+			proxied.S3Endpoint = store.URL
+			h.lake = &proxied
+
+			want := make([]int, 1000)
+			for night := 1; night <= 5; night++ { // Each night updates 0.8% of the rows.
+				h.spark("t", "REFRESH TABLE {t}", fmt.Sprintf(`MERGE INTO {t} AS t USING (SELECT id FROM range(%d, 1000, 125)) AS s ON t.id = s.id
+					WHEN MATCHED THEN UPDATE SET night = %[1]d`, night))
+				for id := night; id < len(want); id += 125 {
+					want[id] = night
+				}
+				h.mustRun("t", "expire", "--older-than", "0s")
+				h.mustRun("t", "run")
+				require.Equal(t, night < 3, slices.Contains(tabletest.Files(t, h.load("t")), first), "night %d", night)
+			}
+
+			var got []int
+			require.NoError(t, spark.eval(t, fmt.Sprintf(`sql("REFRESH TABLE lake.%[1]s")
+result = [row[0] for row in sql("SELECT night FROM lake.%[1]s ORDER BY id")]`, h.table("t")), &got))
+			require.Equal(t, want, got)
+			h.requireIntact("t")
 		})
 	}
 }
