@@ -84,7 +84,8 @@ func runDemo(ctx context.Context, env cmdline.Env, dir string) error {
 
 	program := env.Args[0]
 	command := []string{program, "run", "--config", file, name}
-	printf("\n2. Running maintenance\n   $ %s run -c %s %s\n", textfmt.ShellQuote(program), textfmt.ShellQuote(file), name)
+	printf("\n2. Running maintenance under the table's claim, a write lock that other writers can share")
+	printf("   $ %s run -c %s %s\n", textfmt.ShellQuote(program), textfmt.ShellQuote(file), name)
 	nested := env
 	nested.Args = command
 	if !cmdline.IsTerminal(env.Stderr) {

@@ -166,8 +166,14 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
+
+	// A wait that timed out, or a hold that only watched for writers, is not listed as a round. Its time still counts.
+	step := &r.committer.Result
 	if r.Result.Attempts > 0 || (r.holds > 0 && !r.committer.isFollowing) {
-		r.committer.Result.AddRound(r.Result)
+		step.AddRound(r.Result)
+	} else {
+		step.ClaimWait += r.Result.ClaimWait
+		step.ClaimHold += r.Result.ClaimHold
 	}
 }
 
@@ -212,10 +218,12 @@ func (r *Round) acquire(finishing bool) error {
 
 	// A retry keeps its claim recent. Behind slow writers or on a slow store, every new claim would be too old again.
 	// While replication lags, checkLag ends the step at the deadline, with a better reason than a shortened wait gives.
+	requestedAt := time.Now()
 	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{
 		Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime || c.retries.isLagging, KeepRecent: isRetry,
 	})
 	if err != nil {
+		r.Result.ClaimWait += result.Seconds(time.Since(requestedAt))
 		return fmt.Errorf("claim %s: %w", c.Name(), err)
 	}
 	r.Result.ClaimWait += result.Seconds(claim.Waited())

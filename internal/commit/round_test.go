@@ -131,6 +131,19 @@ func TestCompact_ReportsHeldClaim(t *testing.T) {
 
 // If the machine is suspended for a day, its output files may have been deleted as orphans, so they
 // must not be committed.
+func TestCompact_CountsAWaitThatTimedOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		f.Claim.Busy = true
+		f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { <-time.After(time.Minute) }}
+
+		rep, err := f.Apply(maintenance.CompactOptions{})
+		require.ErrorIs(t, err, outcome.ErrClaimHeld)
+		require.Equal(t, time.Minute, time.Duration(rep.ClaimWait))
+	})
+}
+
 func TestCompact_DiscardsOutputsOlderThanOrphanAge(t *testing.T) {
 	for _, unclaimed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -24,7 +24,7 @@ type TextOptions struct {
 	Width   int  // wrap lines at this many columns; 0 disables wrapping
 }
 
-// Write writes one line per step of each table, followed by a total. Skipped and failed files are
+// Write writes one line per step of each table, followed by a total and the use of the claim. Skipped and failed files are
 // always listed, and so is the plan of a dry run on one table. Among several tables, disabled steps
 // are omitted, uneventful tables are only counted, and a note or a cause of failure that tables share
 // appears once.
@@ -43,8 +43,15 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
 		blocks = append(blocks, hangingIndent("Left for the next run: ", left, opts.Width))
 	}
+	var closing string
 	if total := total(r); total != "" {
-		blocks = append(blocks, hangingIndent("Total: ", total, opts.Width))
+		closing = hangingIndent("Total: ", total, opts.Width)
+	}
+	if claim := claimTotal(r); claim != "" {
+		closing += hangingIndent("Claim: ", claim, opts.Width)
+	}
+	if closing != "" {
+		blocks = append(blocks, closing)
 	}
 
 	if _, err := io.WriteString(w, strings.Join(blocks, "\n")); err != nil {

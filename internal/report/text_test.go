@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -55,6 +56,20 @@ Total: 1,200 files compacted (0s)
 	}
 	for line := range strings.SplitSeq(render(TextOptions{Width: 30}), "\n") {
 		assert.LessOrEqual(t, len(line), 30, line)
+	}
+}
+
+func TestReport_EndsWithTheClaim(t *testing.T) {
+	const second = result.Seconds(time.Second)
+	step := result.Step{Step: result.StepManifests, Status: outcome.Done, ClaimWait: second, ClaimHold: 2 * second, Rounds: []result.Round{{Committed: true}, {}}}
+	tables := []result.Table{{Table: "db.a", Steps: []result.Step{step}}, {Table: "db.b", Steps: []result.Step{step}}}
+	for mode, want := range map[string]string{
+		"bakery": "Total: 2 commits made (0s)\nClaim: bakery mode, 2 commits, waited 2s, held 4s\n",
+		"none":   "Total: 2 commits made (0s)\n",
+	} {
+		var text strings.Builder
+		require.NoError(t, Write(&text, result.Run{ClaimMode: mode, Tables: tables}, TextOptions{}))
+		assert.True(t, strings.HasSuffix(text.String(), want), text.String())
 	}
 }
 

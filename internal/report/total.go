@@ -30,6 +30,23 @@ func total(r result.Run) string {
 	return fmt.Sprintf("%s (%s)", cmp.Or(changes, "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
 }
 
+// claimTotal sums up how a run has used the claim on all tables. It returns "" for a run without a claim, and for a dry run.
+func claimTotal(r result.Run) string {
+	if r.ClaimMode == "" || r.ClaimMode == "none" {
+		return ""
+	}
+
+	var waited, held result.Seconds
+	for _, t := range r.Tables {
+		for _, s := range t.Steps {
+			waited += s.ClaimWait
+			held += s.ClaimHold
+		}
+	}
+	return fmt.Sprintf("%s mode, %s, waited %s, held %s",
+		r.ClaimMode, textfmt.Count(r.CountTotals().Commits, "commit"), formatDuration(waited), formatDuration(held))
+}
+
 func plannedTotal(t result.Totals, tables int) string {
 	if t.Tables == 0 {
 		return "no changes"
