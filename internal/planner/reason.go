@@ -43,7 +43,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case p.Snapshot.IsBatch(): // The reasons below would describe only this batch.
 		return fmt.Sprintf("no group is worth rewriting among %d data files", p.Live.Files)
 	case p.Snapshot.IsPartial():
-		return fmt.Sprintf("no group is worth rewriting among %d of %d data files; the others are planned once a day", len(p.Snapshot.Data), p.Live.Files)
+		return fmt.Sprintf("nothing is worth rewriting among the %d recently changed data files; all %d are examined once a day", len(p.Snapshot.Data), p.Live.Files)
 	case active > 0:
 		return fmt.Sprintf("skipped %s written to in the last %s (compact --min-partition-idle); a write counts as no older than the oldest snapshot",
 			textfmt.Count(active, "active partition"), o.MinPartitionIdle)

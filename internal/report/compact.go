@@ -99,16 +99,16 @@ func conversionAdvice(s result.Step) string {
 	if s.EqualityPerQuery == 0 {
 		return ""
 	}
-	return fmt.Sprintf("a partition keeps up to %s and %s, which slow queries; compact --rewrite-deletes converts them now",
+	return fmt.Sprintf("equality deletes are not converted yet, and slow queries: a partition has up to %s with %s; to convert them now, run compact --rewrite-deletes",
 		textfmt.Count(s.EqualityPerQuery, "equality delete file"), textfmt.Count(s.KeysPerQuery, "key"))
 }
 
 func postponedClause(s result.Step) string {
-	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") left alone to save work", s.Postponed.Files, "small file")
+	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") will be merged later, once the smaller files have grown", s.Postponed.Files, "small file")
 }
 
 func roundLimitClause(s result.Step) string {
-	return countClause("; %s left after max_rounds "+strconv.Itoa(s.Limits.Rounds), s.Limits.Groups, "group")
+	return countClause("; %s left for the next run (claim.max_rounds is "+strconv.Itoa(s.Limits.Rounds)+")", s.Limits.Groups, "group")
 }
 
 func writeCompact(line lineFunc, s result.Step) {

@@ -24,7 +24,7 @@ func expireReason(s result.Step) string {
 	case result.NothingCanExpire:
 		return "no snapshot can expire" + keptClause(e.Kept)
 	case result.WaitingForBatch:
-		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; the expire command does not wait"
+		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; to expire them now, run compactor expire"
 	case result.ExpirationPlanned:
 		reason := "would expire " + countOfTotal(len(e.Snapshots), len(e.Snapshots)+e.Retained, "snapshot")
 		if files.LeftCode == result.LeftOnRequest {
@@ -185,9 +185,9 @@ func streamNote(r *result.Expire) string {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped
 	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s to restore %s; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseHint(r.Streams, false))
+		return fmt.Sprintf("; retained %s so that %s can resume; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseHint(r.Streams, false))
 	case len(r.Streams) > 1:
-		return fmt.Sprintf("; retained snapshots to restore %s and %d more; %s", r.Streams[0], len(r.Streams)-1, streams.ReleaseHint(r.Streams, false))
+		return fmt.Sprintf("; retained snapshots so that %s and %s can resume; %s", r.Streams[0], textfmt.Count(len(r.Streams)-1, "other writer"), streams.ReleaseHint(r.Streams, false))
 	default:
 		return ""
 	}

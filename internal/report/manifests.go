@@ -37,7 +37,7 @@ func manifestsReason(s result.Step) (reason string) {
 		reason += fmt.Sprintf("; %d malformed: %s", m.Malformed, s.Detail)
 	}
 	if s.Limits.Rounds > 0 {
-		reason += fmt.Sprintf("; the rest is left after max_rounds %d", s.Limits.Rounds)
+		reason += fmt.Sprintf("; the rest is left for the next run (claim.max_rounds is %d)", s.Limits.Rounds)
 	}
 	return reason
 }

@@ -19,7 +19,7 @@ func orphansReason(s result.Step, err error) string {
 	r := s.Orphans
 	switch s.Code {
 	case result.SearchNotDue:
-		return "not searched again before " + r.NextSearch.Format(time.RFC3339) + "; the orphans command does not wait"
+		return "the next search for orphans is due at " + r.NextSearch.Format(time.RFC3339) + "; to search now, run compactor orphans"
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
@@ -41,7 +41,7 @@ func orphansDeletedReason(s result.Step, err error) string {
 	case s.Limits.Deletes > 0:
 		reason += fmt.Sprintf("; %d left for the next run (--max-deletes %d)", r.Left, s.Limits.Deletes)
 	default:
-		reason += fmt.Sprintf("; %d left after max_rounds %d", r.Left, s.Limits.Rounds)
+		reason += fmt.Sprintf("; %d left for the next run (claim.max_rounds is %d)", r.Left, s.Limits.Rounds)
 	}
 
 	reason += orphanNotes(r)
@@ -66,7 +66,7 @@ func orphanNotes(r *result.Orphans) (notes string) {
 		notes += "; " + describeUploadError(r.UploadErr)
 	}
 
-	notes += countClause("; kept %s below the minimum age", r.Kept.TooRecent, "unreferenced file")
+	notes += countClause("; kept %s below the minimum age, in case a write is still in progress", r.Kept.TooRecent, "unreferenced file")
 	if n := r.Kept.Uncommitted; n > 0 {
 		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideHint)
 	}

@@ -48,7 +48,7 @@ func TestReport_Render(t *testing.T) {
   compact  rewrote 1,200 files (2.0 KiB) into 1 file (1.0 KiB)
   expire   failed: access denied
 
-Total: 1,200 files compacted (0s)
+Total: 1,200 files compacted; took 0s
 `, render(TextOptions{}))
 
 	for _, detail := range []string{"none -> 987", "pages     1 column chunk converted\n", "1 round,"} {
@@ -64,8 +64,8 @@ func TestReport_EndsWithTheClaim(t *testing.T) {
 	step := result.Step{Step: result.StepManifests, Status: outcome.Done, ClaimWait: second, ClaimHold: 2 * second, Rounds: []result.Round{{Committed: true}, {}}}
 	tables := []result.Table{{Table: "db.a", Steps: []result.Step{step}}, {Table: "db.b", Steps: []result.Step{step}}}
 	for mode, want := range map[string]string{
-		"bakery": "Total: 2 commits made (0s)\nClaim: bakery mode, 2 commits, waited 2s, held 4s\n",
-		"none":   "Total: 2 commits made (0s)\n",
+		"bakery": "Total: 2 commits made; took 0s\nClaim: bakery mode, 2 commits, waited 2s, held 4s\n",
+		"none":   "Total: 2 commits made; took 0s\n",
 	} {
 		var text strings.Builder
 		require.NoError(t, Write(&text, result.Run{ClaimMode: mode, Tables: tables}, TextOptions{}))

@@ -27,7 +27,7 @@ func total(r result.Run) string {
 	if changes == "" && r.ExitCode != 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s (%s)", cmp.Or(changes, "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
+	return fmt.Sprintf("%s; took %s", cmp.Or(changes, "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
 }
 
 // claimTotal sums up how a run has used the claim on all tables. It returns "" for a run without a claim, and for a dry run.
