@@ -15,7 +15,7 @@ help: ## List the targets
 demo: build ## Build compactor and run the demo on a local table (needs only Go)
 	bin/compactor demo
 
-demo-bakery: build ## Run two DuckDB writers with and without the claim (needs no root)
+demo-bakery: build ## Maintain a table on S3 next to two writers, with and without the claim (needs no root)
 	@scripts/demo-bakery.sh bin/compactor bin/bakery.svg
 
 .PHONY: install image

@@ -1,7 +1,9 @@
 """Runs two DuckDB writers next to compactor, first without the claim and then with it.
 
+It then expires the snapshots of the second table and removes its orphans, also under the claim.
+
 scripts/demo-bakery.sh starts the servers, and then runs: demo.py COMPACTOR PICTURE.svg
-The exit code is 1 if a claimed insert fails, two processes hold the claim at once, or a row is wrong.
+The exit code is 1 if a claimed insert fails, two processes hold the claim at once, a row is wrong, or a dead file stays.
 """
 import concurrent.futures
 import itertools
@@ -10,6 +12,7 @@ import pathlib
 import random
 import subprocess
 import sys
+import textwrap
 import time
 
 import dateutil.parser
@@ -40,12 +43,18 @@ class Failure(Exception):
 
 
 def run_compactor(binary, arguments, environment):
-    """Runs compactor to completion, and returns its log records."""
+    """Runs compactor to completion, and returns its report and its log records."""
     command = [binary, "--log-level=debug", "--log-format=json", *arguments]
     process = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     if process.returncode != 0:
         raise Failure(f"compactor {arguments[0]} exited with code {process.returncode}:\n{process.stdout}{process.stderr}")
-    return [json.loads(line) for line in process.stderr.splitlines()]
+    return process.stdout, [json.loads(line) for line in process.stderr.splitlines()]
+
+
+def print_report(arguments, report):
+    print(f"\n  $ compactor {' '.join(arguments)}")
+    for line in filter(None, report.splitlines()):
+        print(textwrap.fill(line, 100, initial_indent="  ", subsequent_indent=" " * 13))
 
 
 class Writer:
@@ -100,6 +109,8 @@ class Experiment:
         self.committed = set(INITIAL_BATCHES)
         self.writers = [Writer(writer, name, node if claimed else None) for node, writer in enumerate(WRITERS)]
         self.timeline = Timeline()
+        self.environment = lake.compactor_environment(lake.NODES[-1] if claimed else None)
+        self.last_compaction = ""  # The report of the latest run that had work.
 
     def run(self):
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -111,7 +122,7 @@ class Experiment:
                 future.result()
         self.compact()
 
-        for snapshot in lake.snapshots(self.table):
+        for snapshot in lake.metadata(self.table)["snapshots"]:
             if snapshot["summary"]["operation"] == "replace":
                 self.timeline.add(COMPACTOR, "committed", snapshot["timestamp-ms"] / 1000)
 
@@ -137,11 +148,39 @@ class Experiment:
         writer.start()
 
     def compact(self):
-        environment = lake.compactor_environment(lake.NODES[-1] if self.claimed else None)
+        report, records = run_compactor(self.binary, ["compact", self.table], self.environment)
+        if "rewrote" in report:
+            self.last_compaction = report
+
         events = EVENTS_WITH_CLAIM if self.claimed else EVENTS_WITHOUT_CLAIM
-        for record in run_compactor(self.binary, ["compact", self.table], environment):
+        for record in records:
             if kind := events.get(record["message"]):
                 self.timeline.add(COMPACTOR, kind, dateutil.parser.isoparse(record["time"]).timestamp())
+
+    def clean_up(self):
+        """Expires all but the current snapshot and removes the orphans. Raises Failure if a dead file stays, or a row is wrong."""
+        print("\nEach of compactor's commits was a round under the claim. This was the last one:")
+        print_report(["compact", self.table], self.last_compaction)
+
+        print("\nThe replaced files are still on S3, and so is the file that the killed writer never")
+        print("committed. Expiration and orphan removal take the same claim, and move these files to a")
+        print("trash. The writers have stopped, so the demo can lower the minimum ages to zero:")
+        stored_before = self.stored_files()
+        for command in ("expire --older-than 0s", "orphans --older-than 0s --risk-deleting-files-in-flight"):
+            arguments = [*command.split(), self.table]
+            print_report(arguments, run_compactor(self.binary, arguments, self.environment)[0])
+
+        self.duck = lake.connect()  # A new connection has no cached copy of a removed file.
+        self.verify_rows()
+        if (stored := self.stored_files()) != self.live_files():
+            raise Failure(f"{self.table} has {self.live_files()} data files, but S3 has {stored}")
+        print(f"\nData files on S3: {stored_before} before the cleanup, and {stored} after it. All rows are still there.")
+
+    def stored_files(self):
+        return self.count(f"glob('{lake.metadata(self.table)['location']}/data/**/*.parquet')")
+
+    def live_files(self):
+        return self.count(f"iceberg_metadata(lake.{self.table}) WHERE status <> 'DELETED'")
 
     def count(self, source):
         return self.duck.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
@@ -149,13 +188,17 @@ class Experiment:
     def failed_inserts(self):
         return len(self.timeline.find("conflict"))
 
-    def verify(self):
-        """Raises Failure unless the rows are those of the committed inserts, and the claim has done its job."""
+    def verify_rows(self):
+        """Raises Failure unless the rows are those of the committed inserts."""
         expected = lake.rows(self.committed)
         missing = self.count(f"({expected} EXCEPT ALL FROM lake.{self.table})")
         unexpected = self.count(f"(FROM lake.{self.table} EXCEPT ALL {expected})")
         if missing or unexpected:
             raise Failure(f"{self.table} lacks {missing:,} committed rows, and has {unexpected:,} unexpected rows")
+
+    def verify(self):
+        """Raises Failure unless the rows are right, and the claim has done its job."""
+        self.verify_rows()
         if not self.timeline.find("committed", [COMPACTOR]):
             raise Failure(f"compactor has not compacted {self.table}")
         if not self.claimed:
@@ -171,7 +214,6 @@ class Experiment:
 
     def results(self):
         waits = [span.end - span.start for span in self.timeline.spans("waiting", WRITERS)]
-        files = self.count(f"iceberg_metadata(lake.{self.table}) WHERE status <> 'DELETED'")
         return {
             "": self.title,
             "Inserts lost to conflicts": f"{self.failed_inserts()} of {INSERTS}",
@@ -179,7 +221,7 @@ class Experiment:
             "Rows, all verified": f"{self.count('lake.' + self.table):,}",
             "Compactions": len(self.timeline.find("committed", [COMPACTOR])),
             "Data files inserted": len(self.committed),
-            "Data files left": files,
+            "Data files left": self.live_files(),
         }
 
     def describe_kill(self):
@@ -218,6 +260,7 @@ def main(binary, picture):
         print(f"  {label:<28}{without_claim[label]:>18}{with_claim[label]:>18}")
     print("\nThese writers do not retry. Writers that do, such as Spark, Trino and Flink,")
     print("need the claim less. To set it up, see docs/guides/bakery.md.")
+    experiments[-1].clean_up()
 
     draw_picture({f"{e.title}: {e.failed_inserts()} of {INSERTS} inserts fail": e.timeline for e in experiments}, picture)
     print(f"\nThe timeline is in {picture}.")

@@ -31,11 +31,11 @@ def connect():
     return duck
 
 
-def snapshots(table):
-    """Returns the snapshots of the table NAMESPACE.NAME, as the catalog lists them."""
+def metadata(table):
+    """Returns the metadata of the table NAMESPACE.NAME, as the catalog serves it."""
     namespace, name = table.split(".")
     with urllib.request.urlopen(f"{LAKE['CatalogURI']}/v1/namespaces/{namespace}/tables/{name}") as response:
-        return json.load(response)["metadata"]["snapshots"]
+        return json.load(response)["metadata"]
 
 
 def rows(batches):

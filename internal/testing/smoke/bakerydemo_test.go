@@ -34,6 +34,7 @@ func TestBakeryDemo_LosesNoClaimedInsert(t *testing.T) {
 	require.Regexp(t, `(?m)Inserts lost to conflicts +\d+ of 30 +0 of 30$`, string(out))
 	require.Regexp(t, `(?m)Rows, all verified .* 1,800,000$`, string(out))
 	require.Regexp(t, `DuckDB A +\|.*K`, string(out))
+	require.Regexp(t, `(?s)rewrote .*Claim: bakery mode, 1 commit.*snapshots expired.*Claim: bakery mode, 1 commit.*orphans? moved.*Claim: bakery mode, 0 commits`, string(out))
 	require.FileExists(t, picture)
 }
 
