@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/parquet-go/bitpack"
-	"github.com/parquet-go/bitpack/unsafecast"
-	"github.com/parquet-go/parquet-go/encoding/rle"
 )
 
 // maxRLEWidth is the largest bit width that is decoded.
@@ -168,13 +166,19 @@ func IsConstantRLE(b []byte, width uint, n int, v uint32) bool {
 }
 
 const (
-	// minRunLength is the number of equal values at which an RLE run is preferred to bit-packing.
-	minRunLength = 8
+	// groupLength is the number of values that are bit-packed together.
+	groupLength = 8
+	// minRunBits is the bit-packed size of equal values at which an RLE run is preferred. That is about
+	// the size of the run and of the header that follows it.
+	minRunBits = 32
 	// maxPackedValues is the maximum length of a bit-packed run.
-	maxPackedValues = 504 * 8
+	maxPackedValues = 504 * groupLength
 )
 
 // EncodeRLE appends values to dst in the RLE/bit-packing hybrid. They must fit in width bits.
+//
+// As in parquet-java, an RLE run ends where the value changes, and not at a multiple of eight values.
+// The values after a run are then packed the same way wherever they recur, so the codec finds them.
 func EncodeRLE(dst []byte, values []uint32, width uint) []byte {
 	if width == 0 {
 		if len(values) == 0 {
@@ -183,23 +187,16 @@ func EncodeRLE(dst []byte, values []uint32, width uint) []byte {
 		return binary.AppendUvarint(dst, uint64(len(values))<<1)
 	}
 
-	for i := 0; i < len(values); {
-		if n := runLength(values, i); n >= minRunLength {
-			dst = AppendRLERun(dst, values[i], width, n)
-			i += n
-			continue
-		}
-
-		n := min(len(values)-i, maxPackedValues)
-		if n < minRunLength {
-			var last [minRunLength]uint32 // padded with zeros
-			copy(last[:], values[i:])
-			dst = encodeGroups(dst, last[:], width)
+	minRun := max(2, int((minRunBits+width-1)/width))
+	for len(values) > 0 {
+		n := runLength(values)
+		if n >= minRun {
+			dst = AppendRLERun(dst, values[0], width, n)
 		} else {
-			n &^= 7
-			dst = encodeGroups(dst, values[i:i+n], width)
+			n = packedLength(values, minRun)
+			dst = appendPackedRun(dst, values[:n], width)
 		}
-		i += n
+		values = values[n:]
 	}
 	return dst
 }
@@ -213,20 +210,39 @@ func AppendRLERun(dst []byte, v uint32, width uint, n int) []byte {
 	return dst
 }
 
-func runLength(values []uint32, i int) int {
-	j := i + 1
-	for j < len(values) && values[j] == values[i] {
-		j++
+// runLength returns the number of leading values that are equal.
+func runLength(values []uint32) int {
+	for i, v := range values {
+		if v != values[0] {
+			return i
+		}
 	}
-	return j - i
+	return len(values)
 }
 
-// encodeGroups appends complete groups of eight values. Constant groups become RLE runs, and the
-// rest are bit-packed.
-func encodeGroups(dst []byte, values []uint32, width uint) []byte {
-	const slack = 32 // The encoder may write past the end of its output.
-	dst = slices.Grow(dst, binary.MaxVarintLen64+len(values)/8*int(width)+slack)
-	e := rle.Encoding{BitWidth: int(width)}
-	runs, _ := e.EncodeInt32(dst[len(dst):], unsafecast.Slice[int32](values)) // Fails only for widths above 32.
-	return append(dst, runs...)
+// packedLength returns the number of leading values to bit-pack. They end before a group of equal values
+// that starts a run of at least minRun.
+func packedLength(values []uint32, minRun int) int {
+	limit := min(len(values), maxPackedValues)
+	for n := groupLength; n+groupLength <= limit; n += groupLength {
+		// One branch for the whole group is predictable even if there are few distinct values.
+		g := (*[groupLength]uint32)(values[n:])
+		differences := (g[0] ^ g[1]) | (g[0] ^ g[2]) | (g[0] ^ g[3]) | (g[0] ^ g[4]) | (g[0] ^ g[5]) | (g[0] ^ g[6]) | (g[0] ^ g[7])
+		if differences == 0 && runLength(values[n:min(len(values), n+minRun)]) == minRun {
+			return n
+		}
+	}
+	return limit
+}
+
+// appendPackedRun appends a bit-packed run. It pads the last group with zeros, which is valid only at the
+// end of the values.
+func appendPackedRun(dst []byte, values []uint32, width uint) []byte {
+	groups := (len(values) + groupLength - 1) / groupLength
+	dst = binary.AppendUvarint(dst, uint64(groups)<<1|1)
+
+	start := len(dst)
+	dst = append(dst, make([]byte, groups*int(width))...)
+	bitpack.Pack(dst[start:], values, width)
+	return dst
 }

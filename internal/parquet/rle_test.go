@@ -3,8 +3,11 @@ package parquet
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
+	"github.com/parquet-go/bitpack/unsafecast"
+	"github.com/parquet-go/parquet-go/encoding/rle"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -49,6 +52,54 @@ func TestRLE_RoundTrip(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// encodeAndCheck returns the encoded values, after parquet-go has decoded them.
+func encodeAndCheck(t *testing.T, values []uint32, width uint) []byte {
+	t.Helper()
+	raw := EncodeRLE(nil, values, width)
+	reader := rle.Encoding{BitWidth: int(width)}
+	decoded, err := reader.DecodeInt32(nil, raw)
+	require.NoError(t, err, "width %d", width)
+	require.GreaterOrEqual(t, len(decoded), len(values), "width %d", width)
+	require.Less(t, len(decoded), len(values)+8, "width %d: only the last group has padding", width)
+	require.Equal(t, values, unsafecast.Slice[uint32](decoded[:len(values)]), "width %d", width)
+	return raw
+}
+
+func TestEncodeRLE_RunsOfAnyLength(t *testing.T) {
+	const seed = 7
+	t.Logf("seed %d", seed)
+	rnd := rand.New(rand.NewPCG(seed, seed))
+	for width := uint(1); width <= maxRLEWidth; width++ {
+		for _, longestRun := range []int{1, 3, 12, 50} {
+			for _, n := range []int{1, 7, 8, 9, 33, 1000, maxPackedValues + 1, 3*maxPackedValues + rnd.IntN(8)} {
+				var values []uint32
+				for len(values) < n {
+					values = appendRepeated(values, rnd.Uint32()>>(32-width), 1+rnd.IntN(longestRun))
+				}
+				encodeAndCheck(t, values[:n], width)
+			}
+		}
+	}
+}
+
+func TestEncodeRLE_Size(t *testing.T) {
+	distinct := []uint32{1, 0, 1, 0, 1, 0, 1, 0}
+	run := func(v uint32, n int) []uint32 { return appendRepeated(nil, v, n) }
+	for name, c := range map[string]struct {
+		values []uint32
+		width  uint
+		size   int
+	}{
+		"no runs":                         {slices.Repeat(distinct, 10), 12, 1 + 10*12},
+		"runs end where the values do":    {slices.Concat(distinct, run(2, 21), run(3, 21), run(4, 22)), 12, 1 + 12 + 3*3},
+		"short runs of wide values":       {slices.Concat(run(2, 3), run(3, 4), run(4, 5)), 12, 3 * 3},
+		"short runs of levels are packed": {slices.Repeat(slices.Concat(distinct, run(1, 8)), 10), 1, 1 + 20},
+		"long runs of levels":             {slices.Concat(distinct, run(1, 45), run(0, 45)), 1, 1 + 1 + 2*2},
+	} {
+		assert.Len(t, encodeAndCheck(t, c.values, c.width), c.size, name)
 	}
 }
 

@@ -90,7 +90,7 @@ func TestValueCodec_MatchesParquetGo(t *testing.T) {
 
 func TestValueCodec_RLEBooleans(t *testing.T) {
 	var codec ValueCodec
-	plain, encoded := append(bytes.Repeat([]byte{1}, 20), 0, 1, 1), []byte{4, 0, 0, 0, 20 << 1, 1, 1<<1 | 1, 0b110}
+	plain, encoded := append(bytes.Repeat([]byte{1}, 40), 0, 1, 1), []byte{4, 0, 0, 0, 40 << 1, 1, 1<<1 | 1, 0b110}
 	assert.Equal(t, encoded, codec.Encode(plain, RLE, ColumnDescriptor{Type: Boolean}))
 	got, err := codec.Decode(encoded, RLE, ColumnDescriptor{Type: Boolean}, len(plain))
 	require.NoError(t, err)
