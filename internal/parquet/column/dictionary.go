@@ -289,7 +289,7 @@ func (e *encoder) dictionaryPaysOff(indexed *Vector, alternative parquet.Encodin
 		weight float64
 	}{
 		{e.page.codec.Encode(e.page.values.data, alternative, e.desc), dictionaryAllowance * pages},
-		{e.encodeIndices(sample), -pages},
+		{e.encodeIndices(sample, indexBitWidth(entries.len())), -pages},
 		{entrySample, -float64(len(entries.data)) / float64(len(entrySample))},
 	} {
 		compressed, err := e.opts.Codecs.Encode(e.opts.Codec, e.chunk.scratch.compressed[:0], part.bytes)

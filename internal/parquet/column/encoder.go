@@ -3,6 +3,7 @@ package column
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"compactor/internal/parquet"
 )
@@ -19,6 +20,7 @@ type encoder struct {
 	page  *pageBuffers
 
 	dictionary       *dictionary
+	indexWidth       uint // of the last page of indices
 	dictionaryClosed bool
 	needsDictionary  bool // fail with errNoDictionary instead of starting a chunk without one
 }
@@ -168,7 +170,8 @@ func (e *encoder) encodePage(v *Vector, from, to int, encoding parquet.Encoding)
 	}
 
 	if encoding.IsDictionary() {
-		p.parts.Values = e.encodeIndices(present)
+		e.widenIndices(present)
+		p.parts.Values = e.encodeIndices(present, e.indexWidth)
 		p.summary = e.summarizeIndexed(v.values, present, nulls)
 	} else {
 		e.page.values.gather(v.values, present)
@@ -178,8 +181,16 @@ func (e *encoder) encodePage(v *Vector, from, to int, encoding parquet.Encoding)
 	return p
 }
 
-func (e *encoder) encodeIndices(indices []uint32) []byte {
-	width := indexBitWidth(e.dictionary.values.len())
+// widenIndices sets the bit width for the next page. As in parquet-java, it covers the entries that the chunk has
+// used so far. The dictionary already has those of later pages.
+func (e *encoder) widenIndices(indices []uint32) {
+	e.indexWidth = max(e.indexWidth, 1)
+	if len(indices) > 0 && e.indexWidth < indexBitWidth(e.dictionary.values.len()) {
+		e.indexWidth = max(e.indexWidth, parquet.BitWidth(slices.Max(indices)))
+	}
+}
+
+func (e *encoder) encodeIndices(indices []uint32, width uint) []byte {
 	e.page.packed = parquet.EncodeRLE(append(e.page.packed[:0], byte(width)), indices, width)
 	return e.page.packed
 }

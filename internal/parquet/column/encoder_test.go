@@ -1,6 +1,7 @@
 package column
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 	"testing"
@@ -29,6 +30,28 @@ func TestEncode_PageLimits(t *testing.T) {
 		o.PageRows, o.PageBytes, o.DictionaryBytes = c.rows, c.bytes, c.dictionary
 		assert.Equal(t, []rowRange{{from: 0, to: 100}, {from: 100, to: 200}, {from: 200, to: 250}}, encodeInput(t, c.v, o).Source.pageRows, name)
 	}
+}
+
+func TestEncode_IndicesWidenWithTheDictionary(t *testing.T) {
+	o := testOptions()
+	o.PageRows = 1000
+	distinctByPage := []int{0, 1, 4, 100, 2, 129}
+	v := longs(len(distinctByPage)*o.PageRows, func(row int) int {
+		if distinct := distinctByPage[row/o.PageRows]; distinct > 0 {
+			return row % distinct
+		}
+		return -1
+	})
+	in := encodeInput(t, v, o)
+	assert.Equal(t, entriesOf(v), entriesOf(decodeInput(t, v.desc, in, o)))
+
+	var widths []byte
+	for _, page := range in.Source.Chunk.Pages {
+		_, plain, _, err := page.Decompress(o.Codec, o.Codecs, nil)
+		require.NoError(t, err)
+		widths = append(widths, plain[4+binary.LittleEndian.Uint32(plain)]) // The width follows the levels.
+	}
+	assert.Equal(t, []byte{1, 1, 2, 7, 7, 8}, widths)
 }
 
 func TestEncode_RejectsHugeRow(t *testing.T) {
