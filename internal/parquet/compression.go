@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/apache/arrow-go/v18/parquet/compress"
+	"github.com/klauspost/compress/huff0"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
@@ -26,6 +27,7 @@ type CodecPool struct {
 	window   int // of zstd encoders in bytes; 0 selects the library's default
 	encoders FreeList[*zstd.Encoder]
 	decoders FreeList[*zstd.Decoder]
+	huffman  FreeList[*huff0.Scratch]
 }
 
 // fastestLevel is the compression level for codecs other than the table's.
@@ -35,17 +37,18 @@ const fastestLevel = 1
 // others.
 func NewCodecPool(c Codec, level int) *CodecPool { return &CodecPool{codec: c, level: level} }
 
-// Settings of NewStrongZstdPool. The window covers a page or a dictionary of the default size, in a quarter of the
-// memory that the library would allocate for each encoder.
-const (
-	strongZstdLevel       = 7
-	strongZstdWindowBytes = 2 << 20
-)
+// higherZstdWindowBytes covers a page or a dictionary of the default size, in a quarter of the memory that the library
+// would allocate for each encoder.
+const higherZstdWindowBytes = 2 << 20
 
-// NewStrongZstdPool returns a pool for the zstd level that is worth its CPU time on data with long repetitions, such
-// as text. The next higher level of the library is several times slower again.
-func NewStrongZstdPool() *CodecPool {
-	return &CodecPool{codec: Zstd, level: strongZstdLevel, window: strongZstdWindowBytes}
+// NewHigherZstdPools returns pools for the zstd levels that can be worth their CPU time, in ascending order. Level 3
+// suits numbers with few digits, such as coordinates, and level 7 long repetitions, such as in text. The next higher
+// level of the library is several times slower again.
+func NewHigherZstdPools() []*CodecPool {
+	return []*CodecPool{
+		{codec: Zstd, level: 3, window: higherZstdWindowBytes},
+		{codec: Zstd, level: 7, window: higherZstdWindowBytes},
+	}
 }
 
 func (p *CodecPool) levelOf(c Codec) int {

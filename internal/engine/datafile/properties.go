@@ -48,11 +48,11 @@ func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 		return splice.Options{}, fmt.Errorf("%s is %q, which cannot be written", property.CompressionCodecKey, property.CodecName(props))
 	}
 	level := compress.DefaultCompressionLevel
-	var strong *parquet.CodecPool
+	var higher []*parquet.CodecPool
 	if codec == parquet.Zstd {
 		level = defaultZstdLevel
 		if props[property.CompressionLevelKey] == "" {
-			strong = parquet.NewStrongZstdPool()
+			higher = parquet.NewHigherZstdPools()
 		}
 	}
 
@@ -61,7 +61,7 @@ func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	return splice.Options{
 		CreatedBy: createdBy, NoDictionary: !property.Bool(props, property.DictEnabledKey, true),
 		Column: column.Options{
-			Codecs: parquet.NewCodecPool(codec, props.GetInt(property.CompressionLevelKey, level)), StrongCodecs: strong, Codec: codec, V2: isV2,
+			Codecs: parquet.NewCodecPool(codec, props.GetInt(property.CompressionLevelKey, level)), HigherCodecs: higher, Codec: codec, V2: isV2,
 			PageBytes:       props.GetInt(table.ParquetPageSizeBytesKey, table.ParquetPageSizeBytesDefault),
 			PageRows:        props.GetInt(table.ParquetPageRowLimitKey, table.ParquetPageRowLimitDefault),
 			DictionaryBytes: props.GetInt(table.ParquetDictSizeBytesKey, table.ParquetDictSizeBytesDefault),

@@ -20,8 +20,9 @@ var ErrExpanded = errors.New("the values do not fit in one dictionary")
 // Options configures how a chunk is written.
 type Options struct {
 	Codecs *parquet.CodecPool
-	// StrongCodecs, if set, has a higher compression level than Codecs. It is used where that saves enough space.
-	StrongCodecs *parquet.CodecPool
+	// HigherCodecs has higher compression levels than Codecs, in ascending order. They are used where they save enough
+	// space. It must be empty unless Codec is zstd.
+	HigherCodecs []*parquet.CodecPool
 	// Buffers, if set, reuses scratch memory across chunks.
 	Buffers *Buffers
 	// Codec is the codec of the output. Pages that have another are never moved.

@@ -47,10 +47,10 @@ func tryEncoding(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o 
 	}
 }
 
-// hasWeakCompression reports whether Options.StrongCodecs would make the moved pages much smaller. It samples the
+// hasWeakCompression reports whether the highest level would make the moved pages much smaller. It samples the
 // page in the middle of their bytes, which is most likely of the kind that dominates the chunk.
 func (p *movePlan) hasWeakCompression(inputs []Input, o Options) (bool, error) {
-	if o.StrongCodecs == nil {
+	if len(o.HigherCodecs) == 0 {
 		return false, nil
 	}
 
@@ -82,7 +82,8 @@ func isWeaklyCompressed(page *parquet.Page, o Options) (_ bool, err error) {
 	}
 
 	sample := plain[max(0, len(plain)-maxSampledPageBytes):] // A v1 page starts with its levels.
-	if scratch.compressed, err = o.StrongCodecs.Encode(o.Codec, scratch.compressed[:0], sample); err != nil {
+	highest := o.HigherCodecs[len(o.HigherCodecs)-1]
+	if scratch.compressed, err = highest.Encode(o.Codec, scratch.compressed[:0], sample); err != nil {
 		return false, err
 	}
 	estimate := int64(len(levels)) + int64(len(scratch.compressed))*int64(len(plain))/int64(len(sample))
