@@ -54,7 +54,9 @@ def query(source, name, address, expected_rows):
 def simulate(source, name, maintain, proxy, runs, properties=()):
     """Yields a Sample for each run. A query is timed only in every third, and is otherwise None."""
     catalog = source.open_catalog(**source.io.properties)
-    catalog.create_table(f"db.{name}", SCHEMA, location=f"s3://{s3.BUCKET}/{name}", properties={"write.target-file-size-bytes": TARGET_SIZE, **dict(properties)})
+    # Without a codec, Spark would write gzip and compactor zstd.
+    properties = {"write.parquet.compression-codec": "zstd", "write.target-file-size-bytes": TARGET_SIZE, **dict(properties)}
+    catalog.create_table(f"db.{name}", SCHEMA, location=f"s3://{s3.BUCKET}/{name}", properties=properties)
     bucket = source.io.fs_by_scheme("s3", None)
 
     def sizes():
