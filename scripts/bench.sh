@@ -9,8 +9,8 @@ usage() {
 	cat <<'EOF'
 Usage: make bench NAME=...
 
-  tpch         Compaction of TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
-  cores        The cores that one file group of 500 MB keeps busy, against release 0.4.0
+  tpch         Compaction of real and TPC-H data, against DuckDB, Polars, Spark, iceberg-go and Zamboni
+  cores        The cores that one file group of 500 MB keeps busy, against release 0.5.0
   backlog      Eight partitions on a store with slow connections, with and without a claim
   steady       The cost of scheduled runs on a growing table, against Spark
   fullsize     Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
@@ -57,9 +57,9 @@ use_spark() {
 	export BENCH_SPARK_JARS="$cache/iceberg-spark-$spark_scala-$iceberg_version/*:${sqlite[0]}"
 }
 
-# build_baseline builds release 0.4.0 from the Git history, once, and exports its path.
+# build_baseline builds release 0.5.0 from the Git history, once, and exports its path.
 build_baseline() {
-	local commit=e8edac6e
+	local commit=30a6b13e
 	local source=$cache/baseline-$commit
 	export TPCH_BASELINE=$source/bin/compactor
 	[ ! -x "$TPCH_BASELINE" ] || return 0

@@ -13,7 +13,7 @@
 #   scripts/setup.sh engines      Trino, Nessie, ClickHouse, Velox, fastparquet and older DuckDB releases
 #   scripts/setup.sh servers      SeaweedFS, Garage and Unity Catalog
 #   scripts/setup.sh streams      Flink and Kafka Connect with their Iceberg sinks
-#   scripts/setup.sh bench        the TPC-H generator, and the tools that the benchmarks compare with
+#   scripts/setup.sh bench        the TPC-H generator, real data sets, and the tools that the benchmarks compare with
 #   scripts/setup.sh release      Hatchling, which builds the Python wheels
 #   scripts/setup.sh              test, check, model and integration
 #

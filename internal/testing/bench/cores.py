@@ -6,6 +6,12 @@ import tools
 import tpch
 from console import print_header, print_row, select
 
+JOBS = tpch.GENERATED_JOBS | {
+    "logs-sort": tpch.Job("JSON logs, sorted", "logs", "service"),
+    "narrow": tpch.Job("Three numbers", "narrow"),
+    "duckdb": tpch.Job("DuckDB's files", "duckdb"),
+    "duckdb-text": tpch.Job("DuckDB's files of text", "duckdb-text"),
+}
 DEFAULT_JOBS = "pyiceberg,sort,logs,logs-sort,narrow,narrow-sort,text,duckdb,duckdb-text"
 SIMULATED_CORES = 16
 
@@ -15,20 +21,20 @@ def compare(job, table):
     runs = {"baseline": [], "compactor": []}
     for _ in range(tpch.RUNS):
         for binary, results in runs.items():
-            results.append(tools.run(binary, table, job.order, job.flags))
+            results.append(tools.run(binary, table, job.sort_column))
 
     baseline = tpch.median(runs["baseline"])
     for binary, results in runs.items():
         result = tpch.median(results)
         # The estimate needs its own run, because the additional threads and the sampling cost time and memory.
-        simulated = tools.run(binary, table, job.order, job.flags, SIMULATED_CORES)
+        simulated = tools.run(binary, table, job.sort_column, SIMULATED_CORES)
         print_row(job.title, f"{table.size / 1e6:.0f}", binary, f"{result.wall:.2f}", f"{result.cpu:.2f}",
                   f"{result.cpu / result.wall:.2f}", f"{simulated.cpu / simulated.wall:.1f}", f"{result.memory / 1e6:.0f}", f"{result.size / 1e6:.1f}",
                   f"{result.wall / baseline.wall:.2f}", f"{result.cpu / baseline.cpu:.2f}", f"{result.size / baseline.size:.3f}")
 
 
 def main():
-    jobs = [tpch.JOBS[name] for name in select("TPCH_JOBS", tpch.JOBS, DEFAULT_JOBS)]
+    jobs = [JOBS[name] for name in select("TPCH_JOBS", JOBS, DEFAULT_JOBS)]
     inputs = {job.table: tables.Input(job.table) for job in jobs}
     if tpch.RUNS == 0:
         return

@@ -132,13 +132,12 @@ def commit_files(target, rows, keys=None):
     delta.commit()
 
 
-def rewrite(metadata, warmup_files, order, scratch, limit):
+def rewrite(metadata, warmup_files, sort_column, scratch, limit):
     """Runs rewrite_data_files. Returns the new metadata file, CPU seconds, wall seconds and peak memory in bytes."""
     spark, catalog, jvm = session(), new_catalog(scratch), process_directory()
 
     def call(table):
-        sort_order = f"zorder({','.join(order)})" if len(order) > 1 else "".join(order)
-        strategy = f", strategy => 'sort', sort_order => '{sort_order}'" if order else ""
+        strategy = f", strategy => 'sort', sort_order => '{sort_column}'" if sort_column else ""
         spark.sql(f"CALL {catalog}.system.rewrite_data_files(table => '{table}'{strategy})").collect()
 
     create(f"{catalog}.db.warmup", warmup_files)

@@ -18,9 +18,9 @@ from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.io.pyarrow import _dataframe_to_data_files
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import StaticTable
-from pyiceberg.transforms import YearTransform
 
 import logs
+import real
 import spark
 import text
 
@@ -50,6 +50,9 @@ NARROW = f"""
     SELECT 1767225600000000 + 1000 * n + (hash(n) % 997)::BIGINT AS micros, (hash(n) % 99991)::INT AS sensor, hash(-n) / 1e17 AS reading
     FROM range({round(10_000_000 * SCALE)}) t(n)"""
 TEXT_ROWS = round(1_500_000 * SCALE)
+
+# The real data sets ignore the scale factor. Repeating their rows would change how well they compress.
+REAL_ROWS_PER_FILE = 5_000
 
 # DuckDB ends a row group after this many rows, and writes each of its column chunks as one page.
 DUCKDB_ROW_GROUP_ROWS = 122_880
@@ -109,8 +112,6 @@ def generate(name):
         match name:
             case "pyiceberg":
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000)
-            case "evolved":
-                write_with_pyiceberg(db, name, "FROM lineitem", 30_000, partition_by_year="l_shipdate")
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(3_000_000 * SCALE)}", 1_500)
             case "logs":
@@ -126,12 +127,17 @@ def generate(name):
             case "duckdb-text":
                 db.register("passages", text.rows(TEXT_ROWS))
                 write_with_duckdb(db, name, "FROM passages", DUCKDB_ROW_GROUP_ROWS)
-            case "spark" | "spark-deletes":
-                write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), "l_partkey % 50 = 0")
-            case "nested" | "nested-deletes":
-                write_with_spark(db, name, save(split(db, NESTED, 750), scratch), "c_custkey % 50 = 0")
+            case "spark":
+                write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch))
+            case "spark-deletes":
+                write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch), deleted="l_partkey % 50 = 0")
+            case "nested":
+                write_with_spark(db, name, save(split(db, NESTED, 750), scratch))
             case "upserts":
                 write_upserts(db, name, scratch)
+            case _:
+                db.register("data_set", real.DATA_SETS[name]())
+                write_with_pyiceberg(db, name, "FROM data_set", REAL_ROWS_PER_FILE)
 
 
 def open_source():
@@ -177,13 +183,17 @@ def publish(name, metadata, expected):
 
 
 def create_empty(db, name, query):
-    """Returns a PyIceberg table with the columns of the query, and default properties."""
+    """Returns a PyIceberg table with the columns of the query."""
     catalog = open_catalog(":memory:")
     catalog.create_namespace("db")
-    return catalog.create_table("db.t", db.sql(query).limit(0).to_arrow_table().schema, location=f"file://{ROOT / name}")
+
+    # Iceberg Java sets this property on new tables. Without it, Spark would write gzip and the other tools zstd.
+    properties = {"write.parquet.compression-codec": "zstd"}
+    schema = db.sql(query).limit(0).to_arrow_table().schema
+    return catalog.create_table("db.t", schema, location=f"file://{ROOT / name}", properties=properties)
 
 
-def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None):
+def write_with_pyiceberg(db, name, query, rows_per_file):
     table = create_empty(db, name, query)
 
     # This is the writer behind Table.append, without the cost of thousands of commits.
@@ -191,8 +201,6 @@ def write_with_pyiceberg(db, name, query, rows_per_file, partition_by_year=None)
         for part in split(db, query, rows_per_file):
             for file in _dataframe_to_data_files(table.metadata, part, table.io):
                 append.append_data_file(file)
-    if partition_by_year:
-        table.update_spec().add_field(partition_by_year, YearTransform()).commit()
     publish(name, table.metadata_location, fingerprint(db, query))
 
 
@@ -210,11 +218,11 @@ def write_with_duckdb(db, name, query, rows_per_file):
     publish(name, table.metadata_location, fingerprint(db, query))
 
 
-def write_with_spark(db, name, sources, deleted):
-    """Writes a table. If its name ends in -deletes, it then deletes the rows that match the condition deleted."""
+def write_with_spark(db, name, sources, deleted=None):
+    """Writes a table, and then deletes the rows that match the condition deleted."""
     table, query = spark.new_catalog(ROOT / name) + ".db.t", f"FROM read_parquet({sources})"
     spark.create(table, sources)
-    if name.endswith("-deletes"):
+    if deleted:
         spark.delete(table, deleted)
         query += f" WHERE NOT ({deleted})"
     publish(name, spark.metadata_file(table), fingerprint(db, query))

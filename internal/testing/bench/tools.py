@@ -43,7 +43,7 @@ class Result:
     scan: float = 0
 
 
-def run(tool, table, order, flags, simulated_cores=None):
+def run(tool, table, sort_column, simulated_cores=None):
     """Returns a Result. With simulated_cores, which only BINARIES support, its wall time is an estimate for that many cores."""
     original = set(table.directory.rglob("*"))
     for file in table.files:
@@ -52,20 +52,20 @@ def run(tool, table, order, flags, simulated_cores=None):
     try:
         with tempfile.TemporaryDirectory(dir=tables.ROOT) as scratch:
             if tool in BINARIES:
-                result = run_compactor(tool, table, (*flags, *order_flags(order)), simulated_cores, scratch)
+                result = run_compactor(tool, table, sort_column, simulated_cores, scratch)
             elif tool == "iceberg-go":
                 result = run_iceberg_go(table, scratch)
             elif tool == "Zamboni":
-                result = run_zamboni(table, order, scratch)
+                result = run_zamboni(table, sort_column, scratch)
             elif tool == "Spark":
-                result = run_spark(table, order, scratch)
+                result = run_spark(table, sort_column, scratch)
             else:
-                result = run_merger(tool, table, order, scratch)
+                result = run_merger(tool, table, sort_column, scratch)
 
             result.size = sum(map(os.path.getsize, result.files))
             fingerprint, result.scan = scan(result.files)
             if tool not in MERGERS:
-                check(table, order, result.files, fingerprint)
+                check(table, sort_column, result.files, fingerprint)
             return result
     finally:
         for path in set(table.directory.rglob("*")) - original:
@@ -87,13 +87,10 @@ def measure(command, directory):
     return Result([], usage["cpu"], usage["wall"], usage["memory"]), usage["output"]
 
 
-def order_flags(order):
-    return ("--sort-order" if len(order) == 1 else "--cluster-by", ",".join(order)) if order else ()
-
-
-def run_compactor(tool, table, flags, simulated_cores, scratch):
+def run_compactor(tool, table, sort_column, simulated_cores, scratch):
     catalog = shutil.copy(table.catalog, scratch)
     binary = os.path.abspath(os.environ[BINARIES[tool]])
+    flags = ["--sort-order", sort_column] if sort_column else []
     command = [binary, "compact", "--catalog-uri", f"sqlite:///{catalog}", "--output", "json", *flags, "db.t"]
     if simulated_cores:
         result, times = measure([sys.executable, HERE / "simulate.py", str(simulated_cores), *command], scratch)
@@ -111,24 +108,25 @@ def run_iceberg_go(table, scratch):
     return result
 
 
-def run_zamboni(table, order, scratch):
+def run_zamboni(table, sort_column, scratch):
     # Zamboni opens the catalog named "local" in the file catalog.db of a warehouse.
     with contextlib.closing(sqlite3.connect(shutil.copy(table.catalog, f"{scratch}/catalog.db"), isolation_level=None)) as catalog:
         catalog.execute("UPDATE iceberg_tables SET catalog_name = 'local'")
         command = [sys.executable, Path(sys.executable).with_name("zamboni"), "compact", "db.t", "--local-warehouse", scratch, "--yes"]
-        result, _ = measure(command + [f"--sort-by={column}" for column in order], scratch)
+        result, _ = measure(command + ([f"--sort-by={sort_column}"] if sort_column else []), scratch)
         result.files = tables.data_files(catalog.execute("SELECT metadata_location FROM iceberg_tables").fetchone()[0])
     return result
 
 
-def run_spark(table, order, scratch):
-    metadata, cpu, wall, memory = spark.rewrite(table.metadata, table.files[:10], order, scratch, TIME_LIMIT)
+def run_spark(table, sort_column, scratch):
+    metadata, cpu, wall, memory = spark.rewrite(table.metadata, table.files[:10], sort_column, scratch, TIME_LIMIT)
     return Result(tables.data_files(metadata), cpu, wall, memory)
 
 
-def run_merger(tool, table, order, scratch):
+def run_merger(tool, table, sort_column, scratch):
     file_list, output = Path(scratch, "files"), f"{scratch}/output.parquet"
     file_list.write_text("\n".join(table.files))
+    order = [sort_column] if sort_column else []
     result, times = measure([sys.executable, HERE / "merge.py", tool, file_list, output, *order], scratch)
     result.cpu, result.wall = map(float, times.split())
     result.files = [output]
@@ -142,14 +140,17 @@ def scan(files):
         return tables.fingerprint(db, f"FROM read_parquet({files}, hive_partitioning = false)"), time.perf_counter() - start
 
 
-def check(table, order, files, fingerprint):
+def check(table, sort_column, files, fingerprint):
     if remaining := set(files) & set(table.files):
         raise WrongResult(f"{len(remaining)} input files were not rewritten")
     if fingerprint != table.fingerprint:
         raise WrongResult(f"the rows have the fingerprint {fingerprint}, expected {table.fingerprint}")
+    for file in files:
+        if (codec := pyarrow.parquet.read_metadata(file).row_group(0).column(0).compression) != "ZSTD":
+            raise WrongResult(f"{file} has the codec {codec}, expected ZSTD; delete the cached input {table.directory}.json")
 
-    if len(order) == 1:
+    if sort_column:
         for file in files:
-            keys = pyarrow.parquet.read_table(file, columns=list(order))[0].drop_null()
+            keys = pyarrow.parquet.read_table(file, columns=[sort_column])[0].drop_null()
             if pyarrow.compute.any(pyarrow.compute.less(keys[1:], keys[:-1])).as_py():
-                raise WrongResult(f"{file} is not sorted by {order[0]}")
+                raise WrongResult(f"{file} is not sorted by {sort_column}")

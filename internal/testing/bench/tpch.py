@@ -1,14 +1,14 @@
-"""Compares compactor with its peers on TPC-H data. Run it with `make bench NAME=tpch`.
+"""Compares compactor with its peers on real data, TPC-H and other generated data. Run it with `make bench NAME=tpch`.
 
 docs/performance.md describes the method and the settings.
 """
 import dataclasses
-import functools
 import os
 import statistics
 import sys
 import traceback
 
+import real
 import tables
 import tools
 from console import print_header, print_row, select
@@ -18,56 +18,54 @@ from console import print_header, print_row, select
 class Job:
     title: str
     table: str
-    order: tuple = ()  # One column sorts; several columns cluster.
-    flags: tuple = ()
+    sort_column: str | None = None
+
+    @property
+    def is_real(self):
+        return self.table in real.DATA_SETS
 
 
-JOBS = {
+# These jobs compare only sizes. They are so small that their times mostly measure each tool's fixed costs.
+REAL_JOBS = {
+    "flights": Job("Flights", "flights"),
+    "flights-sort": Job("Flights, sorted", "flights", "dest"),
+    "cities": Job("Cities", "cities"),
+    "cities-sort": Job("Cities, sorted", "cities", "name"),
+    "genes": Job("Genes", "genes"),
+    "genes-sort": Job("Genes, sorted", "genes", "hpo_id"),
+    "batting": Job("Batting", "batting"),
+    "batting-sort": Job("Batting, sorted", "batting", "yearID"),
+}
+GENERATED_JOBS = {
     "spark": Job("Spark's files", "spark"),
     "pyiceberg": Job("PyIceberg's files", "pyiceberg"),
     "tiny": Job("Tiny files", "tiny"),
     "deletes": Job("Spark's files, 2% deleted", "spark-deletes"),
-    "sort": Job("PyIceberg's files, sorted", "pyiceberg", ("l_shipdate",)),
-    "cluster": Job("PyIceberg's files, clustered", "pyiceberg", ("l_shipdate", "l_partkey")),
-    "evolve": Job("PyIceberg's files, partitioned", "evolved", flags=("--rewrite-all",)),
-    "verify": Job("PyIceberg's files, `--verify`", "pyiceberg", flags=("--verify",)),
+    "sort": Job("PyIceberg's files, sorted", "pyiceberg", "l_shipdate"),
     "upserts": Job("Flink-style upserts", "upserts"),
     "nested": Job("Nested", "nested"),
-    "nested-deletes": Job("Nested, 2% deleted", "nested-deletes"),
-    "nested-sort": Job("Nested, sorted", "nested", ("last_orderdate",)),
     "logs": Job("JSON logs", "logs"),
-    "logs-sort": Job("JSON logs, sorted", "logs", ("service",)),
-    "narrow": Job("Three numbers", "narrow"),
-    "narrow-sort": Job("Three numbers, sorted", "narrow", ("sensor",)),
+    "narrow-sort": Job("Three numbers, sorted", "narrow", "sensor"),
     "text": Job("Text", "text"),
-    "duckdb": Job("DuckDB's files", "duckdb"),
-    "duckdb-text": Job("DuckDB's files of text", "duckdb-text"),
 }
+JOBS = REAL_JOBS | GENERATED_JOBS
 SLOW_TOOLS = ("Spark", "iceberg-go", "Zamboni")
 TOOLS = ("compactor", *tools.MERGERS, *SLOW_TOOLS)
 RUNS = int(os.environ.get("TPCH_RUNS", 3))
 
-# The price of storage and of a core, in dollars. Scheduled runs rewrite each row this many times.
-GB_MONTH_PRICE, CPU_HOUR_PRICE, REWRITES_PER_ROW = 0.023, 0.04, 2.5
 
-
-def run_once(tool, table, order, flags):
+def run_once(tool, table, sort_column):
     """Returns a Result, or a string that explains why there is none."""
-    if tool == "iceberg-go" and order:
+    if tool == "iceberg-go" and sort_column:
         return "unsupported"
-    if tool == "Zamboni" and len(order) > 1:  # Its command line has no flag for clustering.
-        return "not run"
 
     try:
-        return tools.run(tool, table, order, flags)
+        return tools.run(tool, table, sort_column)
     except TimeoutError:
         return f"over {tools.TIME_LIMIT:g} s"
     except Exception as error:
         traceback.print_exc()
         return "wrong result" if isinstance(error, tools.WrongResult) else "failed"
-
-
-run_cached = functools.cache(run_once)
 
 
 def median(runs):
@@ -81,11 +79,10 @@ def median(runs):
 def measure(job, table, selected):
     """Returns each tool's median. The tools take turns, so that a slow period of the machine affects all of them."""
     runs = {tool: [] for tool in selected}
-    for _ in range(RUNS):
+    for turn in range(1 if job.is_real else RUNS):
         for tool in selected:
-            run = run_cached if tool in SLOW_TOOLS else run_once
-            order = job.order[:1] if tool in tools.MERGERS else job.order
-            runs[tool].append(run(tool, table, order, job.flags if tool in tools.BINARIES else ()))
+            if turn == 0 or tool not in SLOW_TOOLS:
+                runs[tool].append(run_once(tool, table, job.sort_column))
     return {tool: median(results) for tool, results in runs.items()}
 
 
@@ -111,19 +108,22 @@ def print_summary(job, results):
     print_row(job.title, *times, f"{cpu:.2f}x", f"{wall:.2f}x", f"{growth:+.1%}")
 
 
-def yearly_cost(result, reference):
-    """Returns the dollars for rewriting and storing as many rows as take one TB in the reference."""
-    scale = 1e12 / reference.size
-    return scale * (result.size / 1e9 * GB_MONTH_PRICE * 12 + REWRITES_PER_ROW * result.cpu / 3600 * CPU_HOUR_PRICE)
+def ratios(finished, field, tool, reference):
+    """Returns a tool's measurements relative to those of another tool, for the jobs that both completed."""
+    pairs = ((results[tool], results[reference]) for _, results in finished)
+    return [getattr(a, field) / getattr(b, field) for a, b in pairs if isinstance(a, tools.Result) and isinstance(b, tools.Result)]
 
 
-def print_outputs(finished, selected):
-    """Prints the size of each tool's output relative to Spark's, and its cost for a year."""
-    print_header("Input and job", *selected)
+def print_sizes(data, finished, selected):
+    """Prints the size of each tool's output relative to Spark's, and its mean over the jobs that the tool completed."""
+    def mean(jobs, tool):
+        sizes = ratios(jobs, "size", tool, "Spark")
+        return f"{statistics.mean(sizes):.3f}" if sizes else ""
+
     for job, results in finished:
-        reference = results["Spark"]
-        if isinstance(reference, tools.Result):
-            print_row(job.title, *(r if isinstance(r, str) else f"{r.size / reference.size:.3f} / {yearly_cost(r, reference):.1f}" for r in results.values()))
+        print_row(data, job.title, *(r if isinstance(r, str) else mean([(job, results)], tool) for tool, r in results.items()))
+    if finished:
+        print_row(data, "Mean", *(mean(finished, tool) for tool in selected))
 
 
 def main():
@@ -144,11 +144,17 @@ def main():
             print_details(tool, result)
         finished.append((job, results))
 
+    on_real = [(job, results) for job, results in finished if job.is_real]
+    on_generated = [(job, results) for job, results in finished if not job.is_real]
     print_header("Input and job", *selected, "CPU speedup", "Wall speedup", "Output size")
-    for job, results in finished:
+    for job, results in on_generated:
         print_summary(job, results)
     if "Spark" in selected:
-        print_outputs(finished, selected)
+        print_header("Data", "Input and job", *selected)
+        print_sizes("real", on_real, selected)
+        print_sizes("generated", on_generated, selected)
+    if {"compactor", "baseline"} <= set(selected) and (cpu := ratios(on_generated, "cpu", "compactor", "baseline")):
+        print(f"\nCPU time relative to the baseline, on generated data: {statistics.mean(cpu):.2f} on average, at most {max(cpu):.2f}.")
 
     if any(isinstance(results.get("compactor"), str) for _, results in finished):
         sys.exit("compactor did not complete every job")
