@@ -7,15 +7,17 @@ import (
 	"github.com/apache/iceberg-go/table"
 )
 
-// Claim is a held lock on a table, which excludes every other writer that uses the same lock.
+// Claim is a held lock on a table, which excludes every other writer that uses the same lock. A ColdFront mesh
+// has exceptions; see IsRecent.
 type Claim interface {
 	// Context returns a context that is canceled, with a cause, as soon as the claim is lost.
 	Context() context.Context
 	// Verify checks with the lock's backend that the claim is still held, and returns the deadline for
 	// a commit request. Its error wraps ErrClaimLost if the claim was lost.
 	Verify(ctx context.Context) (deadline time.Time, err error)
-	// IsRecent reports whether the claim was granted or acknowledged recently enough to be known to be exclusive.
-	// Once it is false, it stays false. It is always true for a lock whose loss Verify detects.
+	// IsRecent reports whether the claim was granted recently enough for a commit. Once it is false, it stays false.
+	// It is always true for a lock whose loss Verify detects. It does not prove that the claim is exclusive: in a
+	// network partition, and for seconds after a node's restart, ColdFront grants a claim on both sides.
 	IsRecent() bool
 	// Contended reports whether another writer may be waiting for the claim. It returns false only on
 	// evidence that nobody waits. It is called concurrently with Verify.

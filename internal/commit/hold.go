@@ -15,11 +15,11 @@ import (
 var ErrYielded = errors.New("the claim was yielded to a waiting writer")
 
 // errNotRecent means that the round must acquire the claim again before it changes anything, as after a yield.
-var errNotRecent = outcome.Mark(ErrYielded, errors.New("the other nodes have not acknowledged the claim recently"))
+var errNotRecent = outcome.Mark(ErrYielded, errors.New("ColdFront has not granted the claim recently"))
 
-// errLagging is errNotRecent for a claim that the other nodes were asked to acknowledge again and again. A long wait or
+// errLagging is errNotRecent for a claim that ColdFront was asked to grant again and again. A long wait or
 // a long rewrite does not explain it, so replication between the nodes must be slow.
-var errLagging = outcome.Mark(errNotRecent, errors.New("the other ColdFront nodes take too long to acknowledge the claim"))
+var errLagging = outcome.Mark(errNotRecent, errors.New("ColdFront takes too long to grant the claim"))
 
 // contentionPollInterval is how often an overdue hold looks for a waiting writer.
 const contentionPollInterval = 200 * time.Millisecond
@@ -117,7 +117,8 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 
 func (h *hold) hasYielded() bool { return errors.Is(context.Cause(h.ctx), ErrYielded) }
 
-// checkExclusive returns an error that wraps ErrYielded if another writer may have held the claim since this hold began.
+// checkExclusive returns an error that wraps ErrYielded if the hold has yielded, or if its claim is no longer recent.
+// Another writer may then have held the claim since this hold began.
 func (h *hold) checkExclusive() error {
 	switch {
 	case h.hasYielded():

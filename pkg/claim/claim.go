@@ -51,7 +51,7 @@ type AcquireOptions struct {
 	// OnWait, if set, receives progress about once a second. It may be called from another
 	// goroutine, but never concurrently or after Acquire has returned. It must not block.
 	OnWait func(Waiting)
-	// KeepRecent keeps [Claim.IsRecent] true for as long as the other nodes of a ColdFront mesh respond. From the
+	// KeepRecent keeps [Claim.IsRecent] true for as long as a ColdFront mesh grants claims promptly. From the
 	// start of the wait, it claims an unused name about once a second, over a second connection. It has no effect
 	// on a single node or in other modes.
 	KeepRecent bool
@@ -104,9 +104,13 @@ func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
 	return c.keeper.verify(ctx)
 }
 
-// IsRecent reports whether the other nodes have acknowledged the claim recently enough for a commit. It is always
-// true, except on a ColdFront mesh. There, a node that seems silent is skipped without being told, and a writer on
-// another node can then hold the table too.
+// IsRecent reports whether the claim was granted recently enough for a commit. It is always true, except on a
+// ColdFront mesh. There, a node that seems silent is skipped without being told, and a writer on another node can
+// then hold the table too.
+//
+// A recent grant guards against a stall of this node, but does not prove that the other nodes have acknowledged the
+// claim. In a network partition, and for seconds after a node's restart, ColdFront grants the claim on both sides.
+// IsRecent cannot detect that, and only the catalog's compare-and-swap then protects the commit.
 //
 // It is false if the wait took longer than Timing.AckAge, or once that time has passed since the grant, but see
 // AcquireOptions.KeepRecent. It then stays false: release the claim, acquire it again and reload the table. It does no I/O.

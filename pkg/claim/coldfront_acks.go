@@ -13,11 +13,14 @@ const (
 	pingsPerAckAge = 4
 )
 
-// ackClock tells whether a peer on a ColdFront mesh can have skipped this node since a claim was requested.
+// ackClock tells whether ColdFront has granted claims on a mesh without a long pause since a claim was requested.
 //
-// A peer skips a node that has not applied its changes for a while, and the skipped node cannot see that. But each
-// grant shows that this node was applying the peers' changes, because their acks arrive in the same way. No peer has
-// therefore skipped it as long as the request and the grants follow each other closely.
+// A peer skips a node that has not applied its changes for a while, and the skipped node cannot see that. While the
+// nodes are connected, each grant shows that this node was applying the peers' changes, because their acks arrive in
+// the same way. No peer has then skipped it as long as the request and the grants follow each other closely.
+//
+// The clock sees only grants, not acks. In a network partition, and for seconds after a node's restart, ColdFront
+// grants a claim without the acks of the peers that it cannot reach. The clock cannot detect that.
 type ackClock struct {
 	now    func() time.Time
 	maxAge time.Duration
@@ -33,14 +36,14 @@ func newAckClock(cfg Config) *ackClock {
 	return &ackClock{now: cfg.Now, maxAge: cfg.Timing.AckAge, ackedAt: cfg.Now()}
 }
 
-// remaining returns how much longer the last acks count as recent. Once it is negative, it stays negative.
+// remaining returns how much longer the last grant counts as recent. Once it is negative, it stays negative.
 func (a *ackClock) remaining() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.maxAge - a.now().Sub(a.ackedAt)
 }
 
-// recordGrant notes that the peers have acked a claim. A late grant changes nothing: a peer may have sent its ack
+// recordGrant notes that ColdFront has granted a claim. A late grant changes nothing: a peer may have sent its ack
 // long ago, and have skipped this node since.
 func (a *ackClock) recordGrant() {
 	a.mu.Lock()
@@ -50,7 +53,7 @@ func (a *ackClock) recordGrant() {
 	}
 }
 
-// startPings calls ping periodically, until stop is called or the acks are too old. ping returns nil after a grant.
+// startPings calls ping periodically, until stop is called or the last grant is too old. ping returns nil after a grant.
 func (a *ackClock) startPings(ctx context.Context, ping func(context.Context) error) {
 	ctx, a.cancel = context.WithCancel(ctx)
 	a.pinger.Go(func() {
@@ -78,7 +81,7 @@ func (a *ackClock) stop() {
 	a.pinger.Wait()
 }
 
-// ping asks the peers for new acks without giving up a table. ColdFront has no call for that, so it claims and
+// ping asks for a new grant without giving up a table. ColdFront has no call for that, so it claims and
 // releases an unused name.
 func (c *coldFrontClaimer) ping(ctx context.Context, key Key) error {
 	key.Table += pingSuffix
@@ -87,7 +90,7 @@ func (c *coldFrontClaimer) ping(ctx context.Context, key Key) error {
 		err = held.Release(ctx)
 	}
 	if err != nil {
-		c.server.cfg.Logger.Debug().Err(err).Msg("no acks from the other nodes")
+		c.server.cfg.Logger.Debug().Err(err).Msg("ColdFront has not granted the claim that tests replication")
 	}
 	return err
 }

@@ -81,7 +81,7 @@ type Timing struct {
 	Grace time.Duration
 	// Monitor is how often a waiter looks up the current holder; default 1s.
 	Monitor time.Duration
-	// AckAge is how long the acks of a ColdFront mesh count as recent; default 5s. It should be at most half of
+	// AckAge is how long a grant on a ColdFront mesh counts as recent; default 5s. It should be at most half of
 	// coldfront.peer_alive_window_ms, which leaves the other half for a commit. See Claim.IsRecent.
 	AckAge time.Duration
 	// FileCAS is the time that Verify allows for a commit in the file and none modes; default 60s.

@@ -50,9 +50,9 @@
 //
 // # Guarantees
 //
-//   - The authority never grants two claims with the same key and mode at the same time (but see
-//     [DeadPeerEscape] and [Claim.IsRecent]). A holder detects a revoked claim within one lease, and no
-//     later than its next Verify.
+//   - The authority never grants two claims with the same key and mode at the same time (except
+//     with [DeadPeerEscape], and on a ColdFront mesh; see [Claim.IsRecent]). A holder detects a revoked
+//     claim within one lease, and no later than its next Verify.
 //   - When a claim is lost, its context is canceled with a [*LostError] as the cause.
 //   - When Acquire returns an error, nothing is held or queued.
 //   - Release ignores the cancellation of its context, and is bounded by Timing.Release.
@@ -81,6 +81,7 @@
 //	missing grant or mesh setting
 //	no majority (bakery mode)      lost after half a window   on Release, or at Verify's deadline
 //	node is skipped (ColdFront)    IsRecent is false          on other nodes, after 10 to 15s
+//	network partition (ColdFront)  nothing                    on both sides, although it is held
 //	lock file removed (file mode)  lost within 5s             immediately
 //
 // # Modes
@@ -93,7 +94,9 @@
 // claims every reference in coldfront.tiered_views that names the table, ignoring quotes and case.
 // On a mesh, a canceled wait may leave a claim row, which ColdFront removes when the table is next
 // claimed. Betas of ColdFront do not remove that row, so they are supported only without a mesh.
-// ColdFront treats a silent node as crashed, so only a recent claim is known to be exclusive on a mesh.
+// ColdFront treats a silent node as crashed, so a writer on a mesh should commit only under a claim that
+// was granted recently. Even that claim may not be exclusive: in a network partition, and for seconds
+// after a node's restart, ColdFront grants it on both sides. This package cannot detect that.
 //
 // [ModeBakery] runs a variant of Lamport's bakery algorithm on a mesh of plain PostgreSQL nodes. A
 // writer first queues for a node-local lock. It then inserts a row with a numbered ticket, which

@@ -19,7 +19,7 @@ type Claimer struct {
 	OnRelease func() // called after a claim is released, possibly by another goroutine than the step's
 	// AckAge, if not zero, is how long a claim is recent unless it is kept recent, as on a ColdFront mesh.
 	AckAge time.Duration
-	// Lag, if not nil, returns how long the other nodes take to acknowledge a claim. A claim that took longer than AckAge is never recent.
+	// Lag, if not nil, returns how long a ColdFront mesh takes to grant a claim. A claim that took longer than AckAge is never recent.
 	Lag func() time.Duration
 
 	mu        sync.Mutex
