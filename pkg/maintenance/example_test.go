@@ -99,7 +99,7 @@ func maintain(ctx context.Context) error {
 	}
 	defer cat.Close()
 
-	claims, err := claim.Open(ctx, claim.Config{Mode: claim.ModeAuto, DSN: "postgres://db/lake"})
+	claims, err := claim.Open(ctx, claim.Config{Mode: claim.ModeAdvisory, DSN: "postgres://db/lake"})
 	if err != nil {
 		return err
 	}
