@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the named benchmark, or lists the benchmarks. docs/performance.md has the results.
+# Runs the named benchmark, or lists the benchmarks. docs/internals/benchmarks.md has the results.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

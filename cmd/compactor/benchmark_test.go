@@ -71,7 +71,7 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 	left := func(tool int) int { return labelWidth + valueWidth + tool*(valueWidth+barWidth) }
 
 	var b strings.Builder
-	fmt.Fprintf(&b, chartHeader, bottom+30, "CPU seconds of Iceberg compactors on TPC-H data")
+	fmt.Fprintf(&b, chartHeader, bottom+30, "CPU seconds of Iceberg compactors")
 	for i, tool := range tools {
 		fmt.Fprintf(&b, `<text x="%d" y="18" font-weight="600">%s</text>`+"\n", left(i), tool)
 	}
@@ -98,7 +98,7 @@ func drawCPUTimes(tools []string, jobs []benchmarkJob) string {
 	return b.String()
 }
 
-// TestDocs_QueryChart checks that the README's chart shows the scans of docs/results/upserts.csv.
+// TestDocs_QueryChart checks that the chart shows the scans of docs/results/upserts.csv.
 func TestDocs_QueryChart(t *testing.T) {
 	const title = "CPU time to scan 40 million rows after upserts have updated 10% of them"
 	const left, barWidth, rowHeight = 300, 270, 26

@@ -1,6 +1,6 @@
 """Compares converting equality deletes with rewriting the table. Run it with `make bench NAME=convert`.
 
-docs/performance.md describes the method.
+docs/internals/benchmarks.md describes the method.
 """
 import json
 import os

@@ -1,6 +1,6 @@
 """Caches inputs, measures commands and reports results for the scale benchmarks.
 
-docs/performance.md describes the method and the settings.
+docs/internals/benchmarks.md describes the method and the settings.
 """
 import contextlib
 import dataclasses

@@ -1,6 +1,6 @@
 """Measures what queries cost under different kinds of maintenance. Run it with `make bench NAME=queries`.
 
-docs/performance.md describes the method and the settings.
+docs/internals/benchmarks.md describes the method and the settings.
 """
 import collections
 import contextlib

@@ -1,6 +1,6 @@
 """Compares compactor with its peers on real data, TPC-H and other generated data. Run it with `make bench NAME=tpch`.
 
-docs/performance.md describes the method and the settings.
+docs/internals/benchmarks.md describes the method and the settings.
 """
 import dataclasses
 import os

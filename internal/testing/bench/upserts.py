@@ -1,6 +1,6 @@
 """Measures what each kind of delete file costs the readers of a large table. Run it with `make bench NAME=upserts`.
 
-docs/performance.md describes the method.
+docs/internals/benchmarks.md describes the method.
 """
 import collections
 import functools
