@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,6 +56,25 @@ func TestDemo(t *testing.T) {
 	code, out := invoke("demo", "--dir", dir)
 	require.Equal(t, 2, code, out)
 	require.Contains(t, out, "was not created by the demo")
+}
+
+// The README shows what the demo prints, except that sizes, dates and durations vary.
+func TestDemo_MatchesREADME(t *testing.T) {
+	testenv.Integration(t)
+	t.Parallel()
+	parent := t.TempDir() + string(filepath.Separator)
+	var out bytes.Buffer
+	require.NoError(t, run(t.Context(), cmdline.Env{
+		Args: []string{"bin/compactor", "demo", "--dir", parent + "compactor-demo"}, Stdout: &out, Stderr: &out,
+		Getenv: func(string) (string, bool) { return "", false },
+	}))
+	printed, _, _ := strings.Cut(strings.ReplaceAll(out.String(), parent, ""), "\nTry next:")
+
+	_, shown, _ := strings.Cut(readPage(t, "README.md"), "```text\n")
+	shown, _, _ = strings.Cut(shown, "```")
+
+	varying := regexp.MustCompile(` +([\d.]+ [KM]iB|\d{4}-\d\d-\d\d|\d[\d.m]*s)\b|\([\d.]+ [KM]iB\)`)
+	require.Equal(t, varying.ReplaceAllString(printed, " ..."), varying.ReplaceAllString(shown, " ..."))
 }
 
 // A demo does not modify a directory in which another demo is running.
