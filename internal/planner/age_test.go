@@ -71,6 +71,20 @@ func TestAge_OfAPartitionIsWeightedByRows(t *testing.T) {
 	}
 }
 
+func TestAge_LimitedRunsFinishAPartition(t *testing.T) {
+	r := newReplay(t, false)
+	r.options.MaxFiles = 4
+	r.addLayer(10)
+	r.commit(200 * day)
+	r.addPositions("0", "", 10*replayTarget/rowBytes*5/100)
+
+	// The young outputs of one run must not hide the old files from the next.
+	for _, want := range []int{4, 4, 2, 0} {
+		r.commit(time.Hour)
+		require.Equal(t, want, r.run())
+	}
+}
+
 func TestAge_ReasonPredictsTheRewrite(t *testing.T) {
 	r := newReplay(t, false)
 	r.addLayer(1)

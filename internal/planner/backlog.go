@@ -140,19 +140,22 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		newest = max(newest, d.Sequence)
 	}
 
+	// The deletes can outlive a rewrite, but they cannot reference its outputs.
+	affected := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
+		return e.Sequence > newest || (e.Sequence == newest && isOutput(e))
+	})
+
 	var marks map[*snapshot.Entry]bool
 	switch {
 	case b.reachesRatio(deleted, rows*scale) || b.slowsQuietPartition(data[0], deleted, rows*scale):
 		marks = b.marked
-	case b.hasAged(Ratio(deleted, rows*scale), data...):
+	case b.hasAged(Ratio(deleted, rows*scale), affected...):
 		marks = b.markedForAge
 	default:
 		return
 	}
-
-	// The deletes can outlive the rewrite, but they cannot reference its outputs.
-	for _, e := range data {
-		marks[e] = e.Sequence < newest || (e.Sequence == newest && !isOutput(e))
+	for _, e := range affected {
+		marks[e] = true
 	}
 }
 
