@@ -36,7 +36,7 @@ func inputKeyFlags() []cmdline.KeyFlag {
 		{Flag: "max-file-size", Key: "defaults.compact.max_file_size", Usage: "rewrite files larger than `SIZE`"},
 		{Flag: "min-input-files", Key: "defaults.compact.min_input_files", Usage: "rewrite any file group with at least `N` files"},
 		{Flag: "delete-file-threshold", Key: "defaults.compact.delete_file_threshold", Usage: "rewrite a file with at least `N` delete files"},
-		{Flag: "delete-ratio-threshold", Key: "defaults.compact.delete_ratio_threshold", Usage: "rewrite a file when at least this `RATIO` of its rows is deleted"},
+		{Flag: "delete-ratio-threshold", Key: "defaults.compact.delete_ratio_threshold", Usage: "rewrite a file when at least this `RATIO` of its rows is deleted; old files need fewer, unless RATIO is above 0.3"},
 		{Flag: "rewrite-deletes", Key: "defaults.compact.rewrite_deletes", Usage: "convert equality deletes to position deletes; with the flag, without waiting for more"},
 		{Flag: "max-overlap", Key: "defaults.compact.max_overlap", Usage: "in a sorted or clustered table, rewrite files where more than `N` key ranges overlap"},
 		{Flag: "min-partition-idle", Key: "defaults.compact.min_partition_idle", Usage: "skip partitions that were written to in the last `DURATION`"},
