@@ -74,7 +74,7 @@ func TestPostgres_UnsupportedUpdateRejectsCommit(t *testing.T) {
 		err := catalogtest.Commit(t.Context(), t, c, catalogtest.Load(t, c, catalogtest.CreateTable(t, c, name, name)), "x")
 		require.Equal(t, want, catalog.Classify(err), "%s: %v", name, err)
 		if want == catalog.Rejected {
-			require.ErrorContains(t, err, "--exclude")
+			require.ErrorContains(t, err, "exclude the table")
 		}
 	}
 }

@@ -247,7 +247,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
 		}
 		if sqlState(err) == pgFeatureNotSupported {
-			err = catalog.WithHint(err, "the database manages this table itself, as pg_lake does: skip the table with --exclude")
+			err = catalog.WithHint(err, "the database manages this table itself, as pg_lake does: exclude the table from maintenance")
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", swapFailed, err)
