@@ -267,7 +267,7 @@ func TestExpire_NamesWhatKeepsOldSnapshots(t *testing.T) {
 
 	tabletest.AppendFiles(t, l.tbl, 3, 1)
 	require.Contains(t, l.requireExit(0, "expire watched.events --retain-last 10"), "no snapshot is old enough")
-	require.Contains(t, l.requireExit(0, expire+" --retain-last 10"), "no snapshot can expire; expire.retain_last keeps 3 old snapshots; retention")
+	require.Contains(t, l.requireExit(0, expire+" --retain-last 10"), "no snapshot can expire; expire.retain_last keeps 3 old snapshots; the snapshot retention")
 
 	require.NoError(t, l.tbl.Refresh(t.Context()))
 	tabletest.AppendToBranch(t, l.tbl, "audit", tabletest.SequentialRows(100, 1))

@@ -37,7 +37,7 @@ func Explain(s *result.Step, name string, err error) error {
 	}
 	reason := reasonOf(*s, err)
 	if err == nil && s.Expire != nil && s.Expire.Retention != "" {
-		reason += "; the retention is " + s.Expire.Retention
+		reason += "; the snapshot retention is " + s.Expire.Retention
 	}
 	s.Reason = reason + expireNotes(s.Expire)
 
