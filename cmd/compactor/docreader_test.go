@@ -218,7 +218,7 @@ func TestReaderPages_HideNoCommands(t *testing.T) {
 			prose = strings.Replace(prose, b.body, "", 1)
 			switch b.lang {
 			case "sh":
-				if b.section == "Kubernetes" {
+				if b.section == "Kubernetes" || b.section == "Helm" {
 					assert.Regexp(t, `^((kubectl|helm|make image|docker push) (.*\\\n)*.*\n)+$`, b.body, b.position())
 				} else if !b.isRun(t) {
 					assert.Regexp(t, `^(sudo (useradd|install -d|systemctl|journalctl) .*\n)+$`, b.body, b.position())
