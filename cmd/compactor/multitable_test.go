@@ -192,6 +192,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 	textResult := f.compactor("run", "--config", f.config, "--parallel", "4", f.glob())
 	require.Equal(t, 6, textResult.code)
 	summary := textResult.stdout[strings.LastIndex(textResult.stdout, fmt.Sprintf("\n%d tables: ", tables)):]
+	summary, _, _ = strings.Cut(summary, "\nClaim: ")
 	require.Regexp(t, fmt.Sprintf(`^\n%d tables: %d with nothing to do, 1 skipped, 1 failed\n`, tables, tables-2), summary)
 	require.Regexp(t, `(?m)^  failed +`+f.nameOf(missingTable)+` \(exit code 6\): \S`, summary)
 	require.Regexp(t, `(?m)^  skipped +`+f.nameOf(skippedTable)+` \(exit code 3\): compact: `, summary)
