@@ -131,6 +131,10 @@ func (b *backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 // markPartition marks the data files of a partition once its partition-scoped position deletes reach the
 // delete ratio. Merges keep their number low, so the deleted rows would otherwise accumulate forever.
 func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale int64) {
+	if len(positionDeletes) == 0 {
+		return
+	}
+
 	var rows, deleted, newest int64
 	for _, e := range data {
 		rows += e.File.Count()
