@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -44,9 +45,14 @@ func AddedAt(tbl *table.Table) func(*Entry) time.Time {
 // The time is exact if the snapshot that added the file is retained. Otherwise it is that of the first retained snapshot
 // with a higher sequence number, or the zero time if there is none.
 func AddedBy(tbl *table.Table) func(*Entry) (latest time.Time, isExact bool) {
-	snapshots := bySequence(tbl.Metadata().Snapshots())
-	byID := history.ByID(snapshots)
+	// Most plans never ask, because few files have enough deletes for their age to matter.
+	meta := tbl.Metadata()
+	index := sync.OnceValues(func() ([]table.Snapshot, map[int64]*table.Snapshot) {
+		snapshots := bySequence(meta.Snapshots())
+		return snapshots, history.ByID(snapshots)
+	})
 	return func(e *Entry) (time.Time, bool) {
+		snapshots, byID := index()
 		if added := byID[e.SnapshotID]; added != nil {
 			return time.UnixMilli(added.TimestampMs), true
 		}
