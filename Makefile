@@ -7,7 +7,7 @@ export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
 export GOFLAGS := -vet=off $(GOFLAGS)
 
-.PHONY: help demo demo-bakery build check lint style-check shellcheck deploy-check docs-check docs pictures guards soak audit smoke test-short test test-race test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
+.PHONY: help demo demo-bakery build check lint style-check shellcheck deploy-check docs-check docs pictures guards mutants soak audit smoke test-short test test-race test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,7 +44,7 @@ check: lint style-check shellcheck deploy-check docs-check ## Run the linters an
 
 lint:
 	@scripts/setup.sh check
-	. scripts/lib.sh && GOGC=400 "$$golangci_lint" run --build-tags interop,spark,engines,coldfront,model --allow-parallel-runners ./...
+	. scripts/lib.sh && GOGC=400 "$$golangci_lint" run --build-tags interop,spark,engines,coldfront,model,mutants --allow-parallel-runners ./...
 	. scripts/lib.sh && cd internal/testing/deploy && "$$golangci_lint" run --allow-parallel-runners ./...
 
 style-check:
@@ -112,6 +112,10 @@ smoke: ## Test the binary end to end (see scripts/smoke.sh)
 guards: ## Disable each safety check in turn and expect a test to fail
 	@scripts/setup.sh integration
 	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags long,interop -timeout 60m -v ./internal/testing/guards
+
+mutants: ## Mutate the conditions that protect data and list the survivors (MUTANTS_SAMPLE=100, MUTANTS_SEED=...)
+	@scripts/setup.sh test
+	MUTANTS_SAMPLE=$${MUTANTS_SAMPLE:-100} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags mutants -count 1 -timeout 0 -run '^TestMutants$$' -v ./internal/testing/guards
 
 soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
 	@scripts/setup.sh integration

@@ -4,7 +4,6 @@ package guards
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -14,8 +13,6 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -30,18 +27,18 @@ func TestGuards_CoveredByTests(t *testing.T) {
 	dir := t.TempDir()
 	nameOf := func(i int) string { return filepath.Join(dir, fmt.Sprintf("guard-%d.test", i)) }
 
-	switches := map[string][]mutation{} // by file
+	switches := map[string][]insertion{} // by file
 	isSwitched := make([]bool, len(guards))
 	for i, g := range guards {
-		var m mutation
+		var m insertion
 		m, isSwitched[i] = g.switchFor(t, nameOf(i))
 		if isSwitched[i] {
 			switches[g.file] = append(switches[g.file], m)
 		}
 	}
 	sources := map[string]string{}
-	for file, mutations := range switches {
-		sources[file] = withSwitches(t, file, mutations)
+	for file, insertions := range switches {
+		sources[file] = withInsertions(readSource(t, file), `guardos "os"`, insertions)
 	}
 
 	binaries := map[string]string{} // by package
@@ -52,9 +49,9 @@ func TestGuards_CoveredByTests(t *testing.T) {
 			case !isSwitched[i]:
 				own := maps.Clone(sources)
 				own[g.file] = g.disabledSource(t)
-				buildTests(t, pkg, own, nameOf(i))
+				buildTests(t, pkg, "long,interop", own, nameOf(i))
 			case binaries[pkg] == "":
-				buildTests(t, pkg, sources, nameOf(i))
+				buildTests(t, pkg, "long,interop", sources, nameOf(i))
 				binaries[pkg] = nameOf(i)
 			default:
 				require.NoError(t, os.Link(binaries[pkg], nameOf(i)))
@@ -70,15 +67,9 @@ func TestGuards_CoveredByTests(t *testing.T) {
 	}
 }
 
-// mutation is a statement to insert into a source file.
-type mutation struct {
-	offset    int
-	statement string
-}
-
 // switchFor returns a first statement for the guard's function. In a test binary with the given name, it runs a copy
 // of the function with the guard disabled. The result is false if the guard is not inside a function.
-func (g guard) switchFor(t *testing.T, program string) (mutation, bool) {
+func (g guard) switchFor(t *testing.T, program string) (insertion, bool) {
 	source := readSource(t, g.file)
 	files := token.NewFileSet()
 	parsed, err := parser.ParseFile(files, g.file, source, parser.SkipObjectResolution)
@@ -102,36 +93,7 @@ func (g guard) switchFor(t *testing.T, program string) (mutation, bool) {
 		if function.Type.Results == nil {
 			statement = call + "; return"
 		}
-		return mutation{start + 1, fmt.Sprintf("\nif guardos.Args[0] == %q { %s }\n", program, statement)}, true
+		return insertion{start + 1, fmt.Sprintf("\nif guardos.Args[0] == %q { %s }\n", program, statement)}, true
 	}
-	return mutation{}, false
-}
-
-// withSwitches returns the source of a file with the results of switchFor.
-func withSwitches(t *testing.T, file string, mutations []mutation) string {
-	source := readSource(t, file)
-	slices.SortStableFunc(mutations, func(a, b mutation) int { return b.offset - a.offset })
-	for _, m := range mutations {
-		source = source[:m.offset] + m.statement + source[m.offset:]
-	}
-	return regexp.MustCompile(`(?m)^package \w+$`).ReplaceAllString(source, `$0; import guardos "os"`)
-}
-
-// buildTests compiles the tests of a package, with other contents for some files.
-func buildTests(t *testing.T, pkg string, sources map[string]string, binary string) {
-	dir := t.TempDir()
-	replace := map[string]string{}
-	for file, source := range sources {
-		replace[file] = filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
-		require.NoError(t, os.WriteFile(replace[file], []byte(source), 0o600))
-	}
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
-	require.NoError(t, err)
-	overlayPath := filepath.Join(dir, "overlay.json")
-	require.NoError(t, os.WriteFile(overlayPath, overlay, 0o600))
-
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, "-ldflags=-s", "-tags", "long,interop", "-vet=off", "-overlay", overlayPath, "./"+pkg)
-	build.Dir = root
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	return insertion{}, false
 }
