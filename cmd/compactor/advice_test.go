@@ -19,9 +19,9 @@ import (
 	"compactor/cmd/compactor/internal/cmdline"
 )
 
-// hintAudiences maps the source files that mention flags to the commands that print those messages. The longest
+// adviceAudiences maps the source files that mention flags to the commands that print those messages. The longest
 // prefix of a path applies.
-var hintAudiences = map[string][]string{
+var adviceAudiences = map[string][]string{
 	"pkg/maintenance/check.go":                   {"check"},
 	"pkg/maintenance/inspect.go":                 {"inspect"},
 	"internal/step/distributed":                  {"compact"},
@@ -93,7 +93,7 @@ var (
 	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+(?: \(|, )--$`)
 )
 
-func TestHints_NameFlagsOfTheirCommand(t *testing.T) {
+func TestAdvice_NamesFlagsOfItsCommand(t *testing.T) {
 	t.Parallel()
 	flags := map[string][]string{}
 	collectFlags(flags, "", newApp(cmdline.Env{}).Commands)
@@ -145,12 +145,12 @@ func intendedCommands(t *testing.T, flags map[string][]string, file, before stri
 	}
 
 	for prefix := file; prefix != ""; prefix = prefix[:len(prefix)-1] {
-		if commands, found := hintAudiences[prefix]; found {
+		if commands, found := adviceAudiences[prefix]; found {
 			// A scheduled run is configured with keys.
 			return slices.DeleteFunc(slices.Clone(commands), func(c string) bool { return c == "run" && len(commands) > 1 && namedKey.MatchString(before) })
 		}
 	}
-	t.Errorf("%s mentions a flag; add it to hintAudiences", file)
+	t.Errorf("%s mentions a flag; add it to adviceAudiences", file)
 	return nil
 }
 

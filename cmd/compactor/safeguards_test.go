@@ -114,10 +114,10 @@ func safeguards() map[string]safeguard {
 			f.WriteOrphan(dir, fmt.Sprintf("data/%d.parquet", i), steptest.TenDays)
 		}
 	}
-	hintAtCurrent := func(f *scheduledTable) {
+	versionHintAtCurrent := func(f *scheduledTable) {
 		writeTextFile(f.T, f.dir()+"/metadata/version-hint.text", filepath.Base(f.Load().MetadataLocation()))
 	}
-	removeHint := func(f *scheduledTable, _ string) {
+	removeVersionHint := func(f *scheduledTable, _ string) {
 		require.NoError(f.T, os.Remove(f.dir()+"/metadata/version-hint.text"))
 	}
 	liveFile := func(f *scheduledTable) string {
@@ -176,13 +176,13 @@ func safeguards() map[string]safeguard {
 			advice:    "allow_externally_managed", follow: setEnv("ALLOW_EXTERNALLY_MANAGED", "true"),
 		},
 		"version hint": {
-			danger:    hintAtCurrent,
+			danger:    versionHintAtCurrent,
 			lookAlike: func(f *scheduledTable) { f.write("metadata/version-hint.text") },
-			advice:    "delete it", follow: removeHint,
+			advice:    "delete it", follow: removeVersionHint,
 		},
 		"old version hint": {
 			danger: func(f *scheduledTable) {
-				hintAtCurrent(f)
+				versionHintAtCurrent(f)
 				tabletest.AppendFiles(f.T, f.Load(), 1, 2)
 			},
 			lookAlike: func(f *scheduledTable) { // Its snapshot has expired.
@@ -191,7 +191,7 @@ func safeguards() map[string]safeguard {
 				f.run(0, "expire ns.events")
 				writeTextFile(f.T, f.dir()+"/metadata/version-hint.text", hinted)
 			},
-			advice: "delete it", follow: removeHint, runCode: 3,
+			advice: "delete it", follow: removeVersionHint, runCode: 3,
 		},
 		"shared data directory": {
 			danger: func(f *scheduledTable) {

@@ -77,7 +77,7 @@ func TestSchedule_BacklogGoesLast(t *testing.T) {
 func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	const killsRewrite, killsPlanning, locked, largeMetadata, longFilter, largeHint, dropped, rebuilt = 4, 5, 6, 7, 8, 9, 10, 11
+	const killsRewrite, killsPlanning, locked, largeMetadata, longFilter, largeVersionHint, dropped, rebuilt = 4, 5, 6, 7, 8, 9, 10, 11
 	f := newMultiTableFixture(t, 50)
 	at := func(i int) *fixture {
 		view := *f.fixture
@@ -113,7 +113,7 @@ func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 	defer f.holdClaim(locked)()
 	setProperty(largeMetadata, "comment", 17<<20)
 	setProperty(longFilter, "compactor.compact.where", 400_000)
-	at(largeHint).putInTable("metadata/version-hint.text", make([]byte, 65<<20))
+	at(largeVersionHint).putInTable("metadata/version-hint.text", make([]byte, 65<<20))
 
 	args := []string{"run", "--config", f.config, "-o", "json", "--memory", "256MiB", "--max-duration", "10m", "--claim-timeout", "2s", f.glob()}
 	var log string
@@ -131,7 +131,7 @@ func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 	require.Regexp(t, f.nameOf(killsRewrite)+".*an earlier run was killed", log)
 	require.Regexp(t, f.nameOf(killsPlanning)+".*an earlier run was killed", log)
 	require.NotRegexp(t, "("+f.nameOf(dropped)+"|"+f.nameOf(rebuilt)+").*(step failed|was killed)", log)
-	for _, i := range []int{locked, largeMetadata, longFilter, largeHint} {
+	for _, i := range []int{locked, largeMetadata, longFilter, largeVersionHint} {
 		require.Regexp(t, f.nameOf(i)+".*needs attention", log)
 	}
 
@@ -140,7 +140,7 @@ func TestSchedule_NoTableStopsTheFleet(t *testing.T) {
 	codes := r.multiTableReport(t).exitCodes()
 	maps.DeleteFunc(codes, func(_ string, code int) bool { return code == 0 })
 	require.Equal(t, map[string]int{
-		f.nameOf(skippedTable): 3, f.nameOf(locked): 10, f.nameOf(largeMetadata): 1, f.nameOf(longFilter): 2, f.nameOf(largeHint): 1,
+		f.nameOf(skippedTable): 3, f.nameOf(locked): 10, f.nameOf(largeMetadata): 1, f.nameOf(longFilter): 2, f.nameOf(largeVersionHint): 1,
 	}, codes)
 
 	require.Contains(t, r.stdout, "raise --memory from 256MiB to 320MiB")

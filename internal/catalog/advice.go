@@ -20,12 +20,12 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// annotateError adds a hint to err and redacts secrets. If ctx is done, the result also wraps its
-// cause. An explicit cancellation gets no hint.
+// annotateError adds advice to err and redacts secrets. If ctx is done, the result also wraps its
+// cause. An explicit cancellation gets no advice.
 func (c *Catalog) annotateError(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
 	if cause == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = c.addHint(err)
+		err = c.addAdvice(err)
 	}
 	err = redact.Error(err, c.settings.URI, c.settings.OAuth2ServerURI)
 	if cause == nil || errors.Is(err, cause) {
@@ -34,53 +34,53 @@ func (c *Catalog) annotateError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w (%w)", cause, err)
 }
 
-// hintError is an error with advice for the operator.
-type hintError struct {
+// adviceError is an error with advice for the operator.
+type adviceError struct {
 	err         error
-	hint        string
+	advice      string
 	unreachable bool // the catalog did not respond; a retry may succeed
 }
 
-func (h *hintError) Error() string     { return h.err.Error() + "; " + h.hint }
-func (h *hintError) Unwrap() error     { return h.err }
-func (h *hintError) Hint() string      { return h.hint }
-func (h *hintError) Unreachable() bool { return h.unreachable }
+func (h *adviceError) Error() string     { return h.err.Error() + "; " + h.advice }
+func (h *adviceError) Unwrap() error     { return h.err }
+func (h *adviceError) Remedy() string    { return h.advice }
+func (h *adviceError) Unreachable() bool { return h.unreachable }
 
-// WithHint returns err with advice for the operator.
-func WithHint(err error, hint string) error { return &hintError{err: err, hint: hint} }
+// WithAdvice returns err with advice for the operator.
+func WithAdvice(err error, advice string) error { return &adviceError{err: err, advice: advice} }
 
-// WithUnreachableHint is like WithHint for a catalog that did not respond, so that a retry may succeed.
-func WithUnreachableHint(err error, hint string) error {
-	return &hintError{err: err, hint: hint, unreachable: true}
+// WithUnreachableAdvice is like WithAdvice for a catalog that did not respond, so that a retry may succeed.
+func WithUnreachableAdvice(err error, advice string) error {
+	return &adviceError{err: err, advice: advice, unreachable: true}
 }
 
-// Hints for a catalog that does not respond.
+// Advice for a catalog that does not respond.
 const (
-	HintUnreachable = "the catalog cannot be reached: check catalog.uri and the network"
-	HintTimeout     = "the catalog did not respond in time (catalog.timeout)"
+	UnreachableAdvice = "the catalog cannot be reached: check catalog.uri and the network"
+	TimeoutAdvice     = "the catalog did not respond in time (catalog.timeout)"
 )
 
-// addHint adds advice to err if it is a recognized failure.
-func (c *Catalog) addHint(err error) error {
+// addAdvice adds advice to err if it is a recognized failure.
+func (c *Catalog) addAdvice(err error) error {
 	if c.isStorageError(err) {
-		return err // The store adds its own hints.
+		return err // The store adds its own advice.
 	}
 	if c.kind.URI.IsHTTP && store.IsCertificateError(err) { // A database has its own TLS settings.
-		return WithHint(err, store.CertificateHint(err))
+		return WithAdvice(err, store.CertificateAdvice(err))
 	}
-	if hinter, ok := c.backend.(Hinter); ok {
-		if hinted := hinter.Hint(err); hinted != nil {
-			return hinted
+	if adviser, ok := c.backend.(Adviser); ok {
+		if advised := adviser.Advise(err); advised != nil {
+			return advised
 		}
 	}
 
 	switch {
 	case store.CannotConnect(err):
-		return WithUnreachableHint(err, HintUnreachable)
+		return WithUnreachableAdvice(err, UnreachableAdvice)
 	case errors.Is(err, context.DeadlineExceeded):
-		return WithUnreachableHint(err, HintTimeout)
+		return WithUnreachableAdvice(err, TimeoutAdvice)
 	case errors.Is(err, icebergio.ErrIOSchemeNotFound):
-		return WithHint(err, "HDFS and other Hadoop file systems are not supported: move the table to S3, Azure or Google Cloud Storage, or exclude it")
+		return WithAdvice(err, "HDFS and other Hadoop file systems are not supported: move the table to S3, Azure or Google Cloud Storage, or exclude it")
 	}
 	return err
 }
@@ -131,21 +131,21 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 		names = append(names, id[len(id)-1])
 	}
 	if len(names) == 0 {
-		return c.addNamespaceHint(ctx, ns, err)
+		return c.addNamespaceAdvice(ctx, ns, err)
 	}
 
-	hint := textfmt.Count(len(names), "table") + " and none with a similar name"
+	advice := textfmt.Count(len(names), "table") + " and none with a similar name"
 	if similar := tablename.Similar(name, names, maxSuggestions); len(similar) > 0 {
 		for i := range similar {
 			similar[i] = tablename.String(similar[i : i+1])
 		}
-		hint = strings.Join(similar, ", ")
+		advice = strings.Join(similar, ", ")
 	}
-	return &hintError{err: err, hint: fmt.Sprintf("namespace %s has %s", tablename.String(ns), hint)}
+	return &adviceError{err: err, advice: fmt.Sprintf("namespace %s has %s", tablename.String(ns), advice)}
 }
 
-// addNamespaceHint adds a hint that ns is empty or does not exist.
-func (c *Catalog) addNamespaceHint(ctx context.Context, ns table.Identifier, err error) error {
+// addNamespaceAdvice adds advice that ns is empty or does not exist.
+func (c *Catalog) addNamespaceAdvice(ctx context.Context, ns table.Identifier, err error) error {
 	all, lerr := c.ListNamespaces(ctx, nil)
 	if lerr != nil {
 		return err
@@ -155,14 +155,14 @@ func (c *Catalog) addNamespaceHint(ctx context.Context, ns table.Identifier, err
 	want := tablename.String(ns)
 	for _, n := range all {
 		if tablename.String(n) == want {
-			return &hintError{err: err, hint: fmt.Sprintf("namespace %s has no tables", want)}
+			return &adviceError{err: err, advice: fmt.Sprintf("namespace %s has no tables", want)}
 		}
 		names = append(names, tablename.String(n))
 	}
 
-	hint := fmt.Sprintf("there is no namespace %s", want)
+	advice := fmt.Sprintf("there is no namespace %s", want)
 	if similar := tablename.Similar(want, names, maxSuggestions); len(similar) > 0 {
-		hint += " (did you mean " + strings.Join(similar, ", ") + "?)"
+		advice += " (did you mean " + strings.Join(similar, ", ") + "?)"
 	}
-	return &hintError{err: err, hint: hint}
+	return &adviceError{err: err, advice: advice}
 }

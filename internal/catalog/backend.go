@@ -48,7 +48,7 @@ type InvalidSetting struct{ Key, Problem string }
 // concurrent use. A catalog that stores only a pointer to each table's metadata file gets most of
 // these methods by embedding metastore.Tables.
 //
-// A Backend may also implement Hinter, Timeouter, Signer, WritableChecker, AtomicityChecker and
+// A Backend may also implement Adviser, Timeouter, Signer, WritableChecker, AtomicityChecker and
 // ServerDescriber.
 type Backend interface {
 	// Connect is called once, first. storage serves the catalog's tables and has the AWS configuration.
@@ -90,10 +90,10 @@ type Backend interface {
 	Repoint(ctx context.Context, a *Attempt, from string, target *table.Table) error
 }
 
-// Hinter is a Backend that has advice for its own errors.
-type Hinter interface {
-	// Hint returns err with a hint (see WithHint), or nil if it has none. Connect may have failed.
-	Hint(err error) error
+// Adviser is a Backend that has advice for its own errors.
+type Adviser interface {
+	// Advise returns err with advice (see WithAdvice), or nil if it has none. Connect may have failed.
+	Advise(err error) error
 }
 
 // ViewFinder is a Backend that needs another request to tell a view from a missing table. Other

@@ -34,7 +34,7 @@ type Catalog struct {
 
 var _ table.CatalogIO = (*Catalog)(nil)
 
-// Open connects to a catalog of the given type. Errors include a hint for the operator where possible.
+// Open connects to a catalog of the given type. Errors include advice for the operator where possible.
 func Open(ctx context.Context, kind Type, o Options) (*Catalog, error) {
 	o.Catalog.Timeout = cmp.Or(o.Catalog.Timeout, DefaultTimeout)
 	c := &Catalog{kind: kind, settings: o.Catalog, backend: kind.New(o), log: o.Log}

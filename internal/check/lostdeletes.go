@@ -190,7 +190,7 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 		added := cmp.Or(s.writes[d.Sequence], s.rebases[d.Sequence])
 		isOriginal := added != nil && added.SnapshotID == d.snapshotID // A merged delete file keeps its sequence number.
 		if isOriginal && d.file.ContentType() == iceberg.EntryContentPosDeletes && (s.opts.Selects == nil || s.opts.Selects(d.File)) {
-			d.targets = []string{cmp.Or(TargetOf(d.file), hintedTarget(d.file))}
+			d.targets = []string{cmp.Or(TargetOf(d.file), duckDBTarget(d.file))}
 			d.file = manifest.WithoutStatistics(d.file, d.file.Partition())
 			found[i] = append(found[i], d)
 		}
@@ -214,9 +214,9 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 	})
 }
 
-// hintedTarget returns the data file of DuckDB's position deletes, or "". DuckDB records it in the bounds of the
+// duckDBTarget returns the data file of DuckDB's position deletes, or "". DuckDB records it in the bounds of the
 // metadata column _file, which other readers ignore.
-func hintedTarget(df iceberg.DataFile) string {
+func duckDBTarget(df iceberg.DataFile) string {
 	const fileFieldID = math.MaxInt32 - 1
 	if lower := string(df.LowerBoundValues()[fileFieldID]); lower == string(df.UpperBoundValues()[fileFieldID]) {
 		return lower

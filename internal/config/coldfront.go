@@ -91,8 +91,8 @@ func (r *reader) readColdFrontSection(section string, v *yaml.Node, found map[st
 			}
 			return
 		}
-		if hint := didYouMean(section, name, names); hint != "" && name != "namespace" {
-			f.warnings.add(full, r.originOf(k, full), "unknown key is ignored%s", hint)
+		if advice := didYouMean(section, name, names); advice != "" && name != "namespace" {
+			f.warnings.add(full, r.originOf(k, full), "unknown key is ignored%s", advice)
 		}
 	})
 }

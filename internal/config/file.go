@@ -119,7 +119,7 @@ func (r *reader) readNative(root *yaml.Node, f *file) {
 				envName(name), name+fileSuffix)
 		case k.hasPassword(s.raw):
 			r.violations.add(name, s.origin, "a password does not belong in this file: set %s, put the connection string in %s, or use %s to read it from a file",
-				k.passwordHint, envName(name), name+fileSuffix)
+				k.passwordAdvice, envName(name), name+fileSuffix)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func (s schema) childNames(section string) []string {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// suggest returns a hint for an unknown key: the same name in another section, a similar name in
+// suggest returns advice for an unknown key: the same name in another section, a similar name in
 // this section, or the list of valid names.
 func (s schema) suggest(section, name string) string {
 	var inOtherSections []string
@@ -196,13 +196,13 @@ func (s schema) suggest(section, name string) string {
 	if section == "" && len(s.childNames("defaults")) > 0 {
 		candidates = append(candidates, "tables")
 	}
-	if hint := didYouMean(section, name, candidates); hint != "" {
-		return hint
+	if advice := didYouMean(section, name, candidates); advice != "" {
+		return advice
 	}
 	return "; valid keys: " + strings.Join(candidates, ", ")
 }
 
-// didYouMean returns a hint with the closest candidate, or "" if none is close.
+// didYouMean returns advice with the closest candidate, or "" if none is close.
 func didYouMean(section, name string, candidates []string) string {
 	if near := tablename.Nearest(name, candidates); near != "" {
 		return "; did you mean " + joinKey(section, near) + "?"

@@ -34,8 +34,8 @@ type key struct {
 	unit       string
 	// operatorOnly means that no table property sets the key, because a table's owner is not trusted with it.
 	operatorOnly bool
-	// passwordHint tells the user where else a connection string's password can be set.
-	passwordHint string
+	// passwordAdvice tells the user where else a connection string's password can be set.
+	passwordAdvice string
 	// validate, if set, checks the syntax of a string value.
 	validate func(string) error
 }

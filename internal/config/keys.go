@@ -107,7 +107,7 @@ func catalogKeys() []*key {
 func sparkKeys() []*key {
 	return []*key{
 		{name: keySparkRemote, doc: "Spark Connect URL, such as sc://host:15002/;use_ssl=true.", validate: checkSparkRemote,
-			standardEnv: []string{"SPARK_REMOTE"}, passwordHint: "COMPACTOR_SPARK_TOKEN"},
+			standardEnv: []string{"SPARK_REMOTE"}, passwordAdvice: "COMPACTOR_SPARK_TOKEN"},
 		{name: "spark.token", doc: "Token for Spark Connect.", standardEnv: []string{"SPARK_CONNECT_AUTHENTICATE_TOKEN"}},
 		{name: "spark.command", doc: "Command that runs compactor work on the executors. Its configuration must be available there.",
 			def: "compactor work --memory 1GiB"},
@@ -181,7 +181,7 @@ func claimKeys() []*key {
 			validate: checkRealm,
 			defDoc:   "catalog.warehouse; without a warehouse, an explicit catalog.name"},
 		{name: keyClaimPostgres, doc: "PostgreSQL connection string for claims. It may contain a password only if it comes from the environment or a secret file.",
-			defDoc: "from PGHOST and related variables", passwordHint: "PGPASSWORD, use a password file"},
+			defDoc: "from PGHOST and related variables", passwordAdvice: "PGPASSWORD, use a password file"},
 		{name: keyClaimDir, doc: "Directory for lock files. Required in file mode."},
 		{name: "claim.pooler", doc: "Whether to reject a connection pooler or allow it. Use session only if the pooler is in session mode.",
 			def: "reject", enum: []string{"reject", "session"}},

@@ -167,11 +167,11 @@ func (c *Config) checkStorage(v *Violations) {
 		id := s.S3.AccessKeyID != ""
 		secret := s.S3.SecretAccessKey != ""
 		token := s.S3.SessionToken != ""
-		hint := envName(keyS3SecretKey) + " or AWS_SECRET_ACCESS_KEY"
+		advice := envName(keyS3SecretKey) + " or AWS_SECRET_ACCESS_KEY"
 		if c.Format == FormatColdFront {
-			hint = c.displayName(keyS3SecretKey)
+			advice = c.displayName(keyS3SecretKey)
 		}
-		c.rejectIf(v, id && !secret, keyS3AccessKeyID, "requires a secret access key: set "+hint)
+		c.rejectIf(v, id && !secret, keyS3AccessKeyID, "requires a secret access key: set "+advice)
 		c.rejectIf(v, !id && secret, keyS3SecretKey, "requires an access key ID")
 		c.rejectIf(v, !id && !secret && token, keyS3SessionToken, "requires an access key ID and a secret access key")
 	}

@@ -44,7 +44,7 @@ type listing struct {
 	aliases         map[uint64]struct{}       // Loose hashes of references that were listed under another spelling.
 	metadata        map[string][]store.Object // Unreferenced metadata files, by directory.
 	otherFormats    map[string]string         // Format name, by location of a table that is not an Iceberg table.
-	hintDirs        []string                  // Directories that have a version hint.
+	versionHintDirs []string                  // Directories that have a version hint.
 }
 
 // metadataCompressionRatio is a high estimate of how well a metadata file compresses.
@@ -144,7 +144,7 @@ func (l *listing) classify(root string, o store.Object) error {
 		l.rep.Kept.Metadata++
 	case isVersionHint(base):
 		if base == ownership.VersionHintFile {
-			l.hintDirs = append(l.hintDirs, tablepath.Parent(o.Path))
+			l.versionHintDirs = append(l.versionHintDirs, tablepath.Parent(o.Path))
 		}
 		l.rep.Kept.Metadata++
 	case strings.HasSuffix(o.Path, "/"), l.isHidden(relative):

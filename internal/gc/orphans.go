@@ -360,7 +360,7 @@ func (s *Orphans) keepPending(ctx context.Context, l *listing) error {
 		return nil
 	}
 	if err := l.pending.Resolve(ctx, s.storage, l.roots); err != nil {
-		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streams.OverrideHint)
+		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streams.OverrideAdvice)
 	}
 	if len(s.uncommitted) > 0 {
 		s.rep.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return s.uncommitted[tablepath.Parse(f.Path).Hash()] })

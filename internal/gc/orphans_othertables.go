@@ -138,7 +138,7 @@ func (s *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 	if s.orphans.count == 0 && !slices.ContainsFunc(versions, l.isOld) {
 		return nil
 	}
-	verdict, err := s.owner.Check(ctx, s.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, HintDirs: l.hintDirs})
+	verdict, err := s.owner.Check(ctx, s.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, VersionHintDirs: l.versionHintDirs})
 	if err != nil {
 		return err
 	}

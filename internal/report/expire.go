@@ -185,9 +185,9 @@ func streamNote(r *result.Expire) string {
 	case r.Skipped != "":
 		return "; expiration skipped: " + r.Skipped
 	case len(r.Streams) == 1:
-		return fmt.Sprintf("; retained %s so that %s can resume; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseHint(r.Streams, false))
+		return fmt.Sprintf("; retained %s so that %s can resume; %s", textfmt.Count(r.Streams[0].Snapshots, "snapshot"), r.Streams[0], streams.ReleaseAdvice(r.Streams, false))
 	case len(r.Streams) > 1:
-		return fmt.Sprintf("; retained snapshots so that %s and %s can resume; %s", r.Streams[0], textfmt.Count(len(r.Streams)-1, "other writer"), streams.ReleaseHint(r.Streams, false))
+		return fmt.Sprintf("; retained snapshots so that %s and %s can resume; %s", r.Streams[0], textfmt.Count(len(r.Streams)-1, "other writer"), streams.ReleaseAdvice(r.Streams, false))
 	default:
 		return ""
 	}

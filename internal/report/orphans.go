@@ -68,7 +68,7 @@ func orphanNotes(r *result.Orphans) (notes string) {
 
 	notes += countClause("; kept %s below the minimum age, in case a write is still in progress", r.Kept.TooRecent, "unreferenced file")
 	if n := r.Kept.Uncommitted; n > 0 {
-		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideHint)
+		notes += fmt.Sprintf("; kept %s that Flink or Kafka Connect may still commit; %s", textfmt.Count(n, "file"), streams.OverrideAdvice)
 	}
 	if n := r.Kept.OtherFiles; n > 0 {
 		notes += fmt.Sprintf("; kept %s that Iceberg does not write, such as %s (delete with compactor orphans --include-other-files)", textfmt.Count(n, "file"), r.OtherFile)

@@ -17,14 +17,14 @@ import (
 // their messages name different files and requests. It returns "" if the cause is unknown.
 func CauseOf(err error) string {
 	// The catalog and the object store attach one remedy to each cause that they recognize.
-	hinted, ok := errors.AsType[interface {
+	remediable, ok := errors.AsType[interface {
 		error
-		Hint() string
+		Remedy() string
 	}](err)
 
 	switch {
-	case ok && hinted.Hint() != "":
-		return hinted.Hint()
+	case ok && remediable.Remedy() != "":
+		return remediable.Remedy()
 	case store.IsStoreWideError(err):
 		return "the object store failed"
 	case errors.Is(err, rest.ErrServerError), errors.Is(err, rest.ErrServiceUnavailable):

@@ -46,10 +46,10 @@ func PathError(op, path string, err error) error {
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }
 
-// HintDenied is the hint for a request that was authenticated but not authorized.
-const HintDenied = "check the permissions of the storage credentials"
+// DeniedAdvice is the advice for a request that was authenticated but not authorized.
+const DeniedAdvice = "check the permissions of the storage credentials"
 
-// Error adds an io/fs sentinel error and a hint to an error. Both are optional.
+// Error adds an io/fs sentinel error and advice to an error. Both are optional.
 type Error struct {
 	Kind       error
 	Advice     string
@@ -58,8 +58,8 @@ type Error struct {
 	StoreWide  bool // requests for other objects fail in the same way
 }
 
-// Hint returns the advice for the operator.
-func (e *Error) Hint() string { return e.Advice }
+// Remedy returns the advice for the operator.
+func (e *Error) Remedy() string { return e.Advice }
 
 // Unreachable returns e.NoResponse.
 func (e *Error) Unreachable() bool { return e.NoResponse }
@@ -126,8 +126,8 @@ func (e *SignError) Temporary() bool {
 // Requests for individual objects may still work.
 var ErrListNotSigned = errors.New("the catalog does not sign list requests")
 
-// HintListNotSigned is the remedy for ErrListNotSigned.
-const HintListNotSigned = "remote signing does not cover listing in some catalogs, such as Lakekeeper 0.13.3: " +
+// ListNotSignedAdvice is the remedy for ErrListNotSigned.
+const ListNotSignedAdvice = "remote signing does not cover listing in some catalogs, such as Lakekeeper 0.13.3: " +
 	"set credentials in storage.s3, or have the catalog vend credentials"
 
 // ErrListUnsupported means that the object store implements no list requests, like Amazon S3 Tables.
@@ -152,9 +152,9 @@ func IsCertificateError(err error) bool {
 	return err != nil && HTTPStatus(err) == 0 && strings.Contains(err.Error(), "tls: failed to verify certificate")
 }
 
-// CertificateHint returns the advice for an error that satisfies IsCertificateError. It names the settings of both
+// CertificateAdvice returns the advice for an error that satisfies IsCertificateError. It names the settings of both
 // the catalog and the store, because a request to either may first need a token or a signature from another server.
-func CertificateHint(err error) string {
+func CertificateAdvice(err error) string {
 	message := err.Error()
 	if strings.Contains(message, "unknown authority") || strings.Contains(message, "is not trusted") { // The second is from macOS.
 		return "to trust a private certificate authority, set SSL_CERT_FILE to its PEM file, or set catalog.ca_cert and storage.s3.ca_cert"

@@ -119,7 +119,7 @@ func TestS3Write_SurvivesLostCompletionResponse(t *testing.T) {
 	require.ErrorContains(t, f.WriteFile(root+"/y", make([]byte, 11*mib)), "NoSuchUpload", "the upload was aborted by another client")
 }
 
-func TestS3_ErrorsIncludeHints(t *testing.T) {
+func TestS3_ErrorsIncludeAdvice(t *testing.T) {
 	lake := testenv.SharedLake(t)
 	files := newStore(t, s3Options(lake, lake.S3Endpoint)).FS(t.Context(), nil)
 	_, err := files.Open("s3://no-such-bucket-here/x")

@@ -44,9 +44,9 @@ func (s *pgServer) checkPlain(info serverInfo) error {
 		return nil
 	}
 	return &SetupError{
-		What:  "an advisory lock would not exclude the writers that use ColdFront or the bakery, which is installed",
-		Where: s.address,
-		Hint:  "start again with claim.mode set to auto, or take advisory locks in another database",
+		What:   "an advisory lock would not exclude the writers that use ColdFront or the bakery, which is installed",
+		Where:  s.address,
+		Advice: "start again with claim.mode set to auto, or take advisory locks in another database",
 	}
 }
 

@@ -86,7 +86,7 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 	}
 	if cfg.Window != 0 && cfg.Window.Truncate(time.Microsecond) != window {
 		return nil, &SetupError{What: fmt.Sprintf("claim.window is %s, but the mesh's window is %s", cfg.Window, window), Where: server.address,
-			Hint: "remove claim.window, or change the mesh's window with compactor claim install"}
+			Advice: "remove claim.window, or change the mesh's window with compactor claim install"}
 	}
 
 	// A successful check is valid for half a window. Neither the server nor the client may time
@@ -111,7 +111,7 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 
 func (s *pgServer) bakeryMissingError(cause error) error {
 	return &SetupError{What: "schema bakery is not installed", Where: s.address, Err: cause,
-		Hint: "check that the DSN names the database of a node, or run: compactor claim install"}
+		Advice: "check that the DSN names the database of a node, or run: compactor claim install"}
 }
 
 // readWindow returns the mesh's window. It fails if the node accepts no claims.
@@ -122,11 +122,11 @@ func (s *pgServer) readWindow(ctx context.Context, conn *pgx.Conn) (time.Duratio
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), err == nil && !active:
 		return 0, &SetupError{What: "this database is not an active node of a mesh", Where: s.address,
-			Hint: "connect to a member of the mesh, or run: compactor claim install"}
+			Advice: "connect to a member of the mesh, or run: compactor claim install"}
 	case err != nil:
 		return 0, s.classifyBakery(fmt.Errorf("read node at PostgreSQL %s: %w", s.address, err))
 	case micros == nil:
-		return 0, &SetupError{What: "a change of the mesh's window is unfinished", Where: s.address, Hint: "run: compactor claim install"}
+		return 0, &SetupError{What: "a change of the mesh's window is unfinished", Where: s.address, Advice: "run: compactor claim install"}
 	}
 	return time.Duration(*micros) * time.Microsecond, nil
 }
@@ -235,8 +235,8 @@ func (s *pgServer) classifyBakery(err error) error {
 		return err
 	}
 
-	setup := func(action, hint string) error {
-		return &SetupError{What: action, Where: s.address, Hint: hint, Err: err}
+	setup := func(action, advice string) error {
+		return &SetupError{What: action, Where: s.address, Advice: advice, Err: err}
 	}
 	switch {
 	case pgErr.Code == "42501": // insufficient_privilege

@@ -45,9 +45,9 @@ func (s *pgServer) checkGrants(ctx context.Context, conn *pgx.Conn, role string,
 	user := pgx.Identifier{s.connConfig.User}.Sanitize()
 	missingGrant := func(action, grant string) error {
 		if !member {
-			return &SetupError{What: "the role may not " + action, Where: s.address, Hint: "GRANT " + role + " TO " + user}
+			return &SetupError{What: "the role may not " + action, Where: s.address, Advice: "GRANT " + role + " TO " + user}
 		}
-		return &SetupError{What: "role " + role + " may not " + action, Where: s.address, Hint: "GRANT " + grant + " TO " + role}
+		return &SetupError{What: "role " + role + " may not " + action, Where: s.address, Advice: "GRANT " + grant + " TO " + role}
 	}
 	if !usage {
 		return missingGrant("use schema bakery", "USAGE ON SCHEMA bakery")

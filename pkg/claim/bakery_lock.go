@@ -231,7 +231,7 @@ func (s *bakeryLock) insertClaim(ctx context.Context) error {
 	}
 	if window := time.Duration(micros) * time.Microsecond; window != s.server.cfg.Window {
 		return &SetupError{What: fmt.Sprintf("the mesh's window changed from %s to %s", s.server.cfg.Window, window), Where: s.server.address,
-			Hint: "restart this process"}
+			Advice: "restart this process"}
 	}
 
 	s.sent[0] = sent

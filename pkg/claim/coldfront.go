@@ -92,7 +92,7 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 	if err == nil && m.enabled && m.beta {
 		err = &SetupError{
 			What: "the mesh runs a ColdFront beta, in which an interrupted wait for a claim blocks every writer", Where: s.address,
-			Hint: "upgrade ColdFront to 1.0 or newer",
+			Advice: "upgrade ColdFront to 1.0 or newer",
 		}
 	}
 	return info, m, err
@@ -102,11 +102,11 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 func (s *pgServer) checkColdFrontGrants(info serverInfo) error {
 	switch {
 	case !info.hasColdFront:
-		return &SetupError{What: "the ColdFront extension is not installed", Where: s.address, Hint: "connect to the database that has it, or choose another claim mode"}
+		return &SetupError{What: "the ColdFront extension is not installed", Where: s.address, Advice: "connect to the database that has it, or choose another claim mode"}
 	case !info.canUseColdFront:
-		return &SetupError{What: "the role may not use schema coldfront", Where: s.address, Hint: s.grantSQL(coldFrontUsage)}
+		return &SetupError{What: "the role may not use schema coldfront", Where: s.address, Advice: s.grantSQL(coldFrontUsage)}
 	case !info.canCallColdFront:
-		return &SetupError{What: "the role may not call coldfront._claim_iceberg_external", Where: s.address, Hint: s.grantSQL("EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text)")}
+		return &SetupError{What: "the role may not call coldfront._claim_iceberg_external", Where: s.address, Advice: s.grantSQL("EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text)")}
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func isPermissionDenied(err error) bool {
 // the privileges that the query requires.
 func (s *pgServer) queryError(err error, action string, privileges ...string) error {
 	if isPermissionDenied(err) {
-		return &SetupError{What: "the role may not " + action, Where: s.address, Hint: s.grantSQL(privileges...), Err: err}
+		return &SetupError{What: "the role may not " + action, Where: s.address, Advice: s.grantSQL(privileges...), Err: err}
 	}
 	return fmt.Errorf("%s at PostgreSQL %s: %w", action, s.address, err)
 }
@@ -333,9 +333,9 @@ func (s *pgServer) classifyColdFront(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case isPermissionDenied(err):
-		return &SetupError{What: "ColdFront's claim function lacks a required privilege", Where: s.address, Hint: "grant that privilege to the role", Err: err}
+		return &SetupError{What: "ColdFront's claim function lacks a required privilege", Where: s.address, Advice: "grant that privilege to the role", Err: err}
 	case ok && pgErr.Code == raiseException:
-		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Hint: cmp.Or(pgErr.Hint, "correct ColdFront's mesh setup; its own writes fail in the same way"), Err: err}
+		return &SetupError{What: "ColdFront rejected the claim", Where: s.address, Advice: cmp.Or(pgErr.Hint, "correct ColdFront's mesh setup; its own writes fail in the same way"), Err: err}
 	}
 	return err
 }

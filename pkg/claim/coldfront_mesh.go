@@ -55,14 +55,14 @@ func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMe
 
 	const fix = "set snowflake.node and coldfront.loopback_dsn in postgresql.conf, which requires ColdFront 1.0 or newer"
 	if !m.canListNodes {
-		return m, &SetupError{What: "spock is installed, ColdFront's mesh settings are empty, and the role may not read spock.node", Where: s.address, Hint: fix + ", or grant USAGE on schema spock and SELECT on spock.node"}
+		return m, &SetupError{What: "spock is installed, ColdFront's mesh settings are empty, and the role may not read spock.node", Where: s.address, Advice: fix + ", or grant USAGE on schema spock and SELECT on spock.node"}
 	}
 	var nodes int
 	if err := conn.QueryRow(ctx, "SELECT count(*) FROM spock.node").Scan(&nodes); err != nil {
 		return m, fmt.Errorf("count nodes of the mesh at PostgreSQL %s: %w", s.address, err)
 	}
 	if nodes > 1 || (nodes == 1 && !m.beta) {
-		return m, &SetupError{What: "the server is a Spock node, but ColdFront's mesh settings are empty", Where: s.address, Hint: fix}
+		return m, &SetupError{What: "the server is a Spock node, but ColdFront's mesh settings are empty", Where: s.address, Advice: fix}
 	}
 	return m, nil
 }

@@ -92,14 +92,14 @@ func (s *pgServer) readColdFrontStore(ctx context.Context, conn *pgx.Conn, info 
 	case errors.Is(err, pgx.ErrNoRows):
 		return st, &SetupError{
 			What: "coldfront.storage_secret has no row named cf_storage", Where: s.address,
-			Hint: "call coldfront.set_storage_secret, set_storage_secret_azure or set_storage_secret_vended",
+			Advice: "call coldfront.set_storage_secret, set_storage_secret_azure or set_storage_secret_vended",
 		}
 	case err != nil:
 		return st, s.queryError(err, "read coldfront.storage_secret", privileges...)
 	case st.Type != "s3" && st.Type != "azure":
 		return st, &SetupError{
 			What: fmt.Sprintf("coldfront.storage_secret has the unsupported storage_type %q", st.Type), Where: s.address,
-			Hint: "configure the object store in compactor's storage section",
+			Advice: "configure the object store in compactor's storage section",
 		}
 	}
 	return st, nil

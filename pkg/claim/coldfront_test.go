@@ -73,11 +73,11 @@ func TestColdFront_ReportsMissingGrants(t *testing.T) {
 	claimtest.InstallColdFront(t, db.DSN)
 	for _, mode := range []claim.Mode{claim.ModeColdFront, claim.ModeAuto} {
 		err := requireSetupError(t, claim.Config{Mode: mode, DSN: db.Role(t, "nobody")})
-		require.Contains(t, err.Hint, "GRANT USAGE ON SCHEMA coldfront")
+		require.Contains(t, err.Advice, "GRANT USAGE ON SCHEMA coldfront")
 	}
 
 	noRegistry := claim.Config{Mode: claim.ModeColdFront, DSN: db.Role(t, "schema_user", "USAGE ON SCHEMA coldfront")}
-	require.Contains(t, requireSetupError(t, noRegistry).Hint, `GRANT SELECT ON coldfront.tiered_views TO "schema_user`)
+	require.Contains(t, requireSetupError(t, noRegistry).Advice, `GRANT SELECT ON coldfront.tiered_views TO "schema_user`)
 
 	dsn := db.Role(t, "writer", writerGrants()...)
 	c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn})
@@ -90,7 +90,7 @@ func TestColdFront_ReportsMissingGrants(t *testing.T) {
 	require.ErrorContains(t, err, "GRANT EXECUTE ON FUNCTION coldfront._bakery_armed()")
 
 	db.Exec(t, "REVOKE EXECUTE ON FUNCTION coldfront._claim_iceberg_external(text) FROM PUBLIC")
-	require.Contains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn}).Hint, "GRANT EXECUTE ON FUNCTION coldfront._claim_iceberg_external")
+	require.Contains(t, requireSetupError(t, claim.Config{Mode: claim.ModeColdFront, DSN: dsn}).Advice, "GRANT EXECUTE ON FUNCTION coldfront._claim_iceberg_external")
 }
 
 func TestColdFront_RejectsBetaMesh(t *testing.T) {
@@ -98,7 +98,7 @@ func TestColdFront_RejectsBetaMesh(t *testing.T) {
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)
 	fake.Downgrade(t)
 	cfg := claim.Config{Mode: claim.ModeAuto, DSN: db.DSN}
-	require.Contains(t, requireSetupError(t, cfg).Hint, "upgrade ColdFront to 1.0")
+	require.Contains(t, requireSetupError(t, cfg).Advice, "upgrade ColdFront to 1.0")
 
 	fake.Set(t, "snowflake.node", "")
 	require.ErrorContains(t, requireSetupError(t, cfg), "Spock node")
@@ -131,7 +131,7 @@ func TestColdFront_RejectsLocalLockOnMesh(t *testing.T) {
 			db.Exec(t, "DELETE FROM spock.node")
 			_, err = c.Acquire(context.Background(), keyOf("orders"), claim.AcquireOptions{Timeout: waitTimeout})
 			require.ErrorAs(t, err, &setup, "ColdFront's own rejection is a setup error too")
-			require.Equal(t, "Set them.", setup.Hint)
+			require.Equal(t, "Set them.", setup.Advice)
 		})
 	}
 }

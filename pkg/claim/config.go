@@ -156,5 +156,5 @@ func (c Config) validate() error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return &SetupError{What: "invalid claim configuration", Hint: "correct the claim settings", Err: errors.Join(problems...)}
+	return &SetupError{What: "invalid claim configuration", Advice: "correct the claim settings", Err: errors.Join(problems...)}
 }

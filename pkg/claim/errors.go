@@ -88,13 +88,13 @@ type SetupError struct {
 	What string
 	// Where is the affected database, directory or setting. It never contains a password.
 	Where string
-	// Hint describes the fix.
-	Hint string
+	// Advice describes the fix.
+	Advice string
 	// Err is the underlying error, if any.
 	Err error
 }
 
-// Error formats the problem, location, cause and hint on one line.
+// Error formats the problem, location, cause and advice on one line.
 func (e *SetupError) Error() string {
 	var b strings.Builder
 	b.WriteString(e.What)
@@ -104,8 +104,8 @@ func (e *SetupError) Error() string {
 	if e.Err != nil {
 		b.WriteString(": " + e.Err.Error())
 	}
-	if e.Hint != "" {
-		b.WriteString("; " + e.Hint)
+	if e.Advice != "" {
+		b.WriteString("; " + e.Advice)
 	}
 	return b.String()
 }

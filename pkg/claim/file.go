@@ -36,23 +36,23 @@ type fileClaimer struct {
 func openFile(_ context.Context, cfg Config) (Claimer, error) {
 	info, err := os.Stat(cfg.Dir)
 	if err != nil {
-		return nil, &SetupError{What: "claim directory cannot be used", Where: cfg.Dir, Hint: "create it, writable by every writer", Err: err}
+		return nil, &SetupError{What: "claim directory cannot be used", Where: cfg.Dir, Advice: "create it, writable by every writer", Err: err}
 	}
 	if !info.IsDir() {
-		return nil, &SetupError{What: "claim directory is not a directory", Where: cfg.Dir, Hint: "set claim.dir to a directory"}
+		return nil, &SetupError{What: "claim directory is not a directory", Where: cfg.Dir, Advice: "set claim.dir to a directory"}
 	}
 
 	network, err := networkFileSystem(cfg.Dir)
 	if err != nil {
-		return nil, &SetupError{What: "cannot determine the file system of the claim directory", Where: cfg.Dir, Hint: "use a directory on a local disk", Err: err}
+		return nil, &SetupError{What: "cannot determine the file system of the claim directory", Where: cfg.Dir, Advice: "use a directory on a local disk", Err: err}
 	}
 	if network != "" {
-		return nil, &SetupError{What: "claim directory is on a network file system (" + network + "), where locks are unreliable", Where: cfg.Dir, Hint: "use a directory on a local disk, or claim mode advisory"}
+		return nil, &SetupError{What: "claim directory is on a network file system (" + network + "), where locks are unreliable", Where: cfg.Dir, Advice: "use a directory on a local disk, or claim mode advisory"}
 	}
 
 	const readWriteSearch = 7
 	if err := syscall.Access(cfg.Dir, readWriteSearch); err != nil {
-		return nil, &SetupError{What: "claim directory is not writable", Where: cfg.Dir, Hint: "give this user read, write and execute permission", Err: err}
+		return nil, &SetupError{What: "claim directory is not writable", Where: cfg.Dir, Advice: "give this user read, write and execute permission", Err: err}
 	}
 	return &fileClaimer{cfg: cfg}, nil
 }

@@ -107,7 +107,7 @@ func TestFile_SetupErrors(t *testing.T) {
 			_, err := claim.Open(context.Background(), claim.Config{Mode: claim.ModeFile, Dir: dir})
 			var setup *claim.SetupError
 			require.ErrorAs(t, err, &setup)
-			require.NotEmpty(t, setup.Hint)
+			require.NotEmpty(t, setup.Advice)
 		})
 	}
 }

@@ -28,7 +28,7 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 		return nil, err
 	}
 	if cfg.Mode != ModeBakery && cfg.Mode != ModeAuto {
-		return nil, &SetupError{What: "claim mode " + string(cfg.Mode) + " has no mesh", Hint: "set claim.mode to bakery", Err: ErrNoMesh}
+		return nil, &SetupError{What: "claim mode " + string(cfg.Mode) + " has no mesh", Advice: "set claim.mode to bakery", Err: ErrNoMesh}
 	}
 
 	server, info, err := probeServer(ctx, cfg)
@@ -38,12 +38,12 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 	switch {
 	case !info.hasBakery && info.hasColdFront:
 		return nil, &SetupError{What: "this database uses ColdFront instead of the bakery", Where: server.address,
-			Hint: "run compactor claim status TABLE to see a table's claim", Err: ErrNoMesh}
+			Advice: "run compactor claim status TABLE to see a table's claim", Err: ErrNoMesh}
 	case !info.hasBakery:
 		return nil, server.bakeryMissingError(ErrNoMesh)
 	case info.hasColdFront && cfg.Mode == ModeAuto:
 		return nil, &SetupError{What: "both ColdFront and the bakery schema are installed", Where: server.address,
-			Hint: "set claim.mode to bakery to select the bakery", Err: ErrNoMesh}
+			Advice: "set claim.mode to bakery to select the bakery", Err: ErrNoMesh}
 	}
 	return &Mesh{server: server}, nil
 }

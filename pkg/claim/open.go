@@ -46,9 +46,9 @@ func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 	switch {
 	case info.hasColdFront && info.hasBakery:
 		return nil, &SetupError{
-			What:  "both ColdFront and the bakery schema are installed",
-			Where: server.address,
-			Hint:  "set claim.mode to the mode that the other writers use: coldfront or bakery",
+			What:   "both ColdFront and the bakery schema are installed",
+			Where:  server.address,
+			Advice: "set claim.mode to the mode that the other writers use: coldfront or bakery",
 		}
 	case info.hasColdFront:
 		cfg.Mode = ModeColdFront
@@ -58,15 +58,15 @@ func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 		return openBakery(ctx, cfg)
 	case info.hasColdFrontSchema:
 		return nil, &SetupError{
-			What:  "schema coldfront exists but has no claim function",
-			Where: server.address,
-			Hint:  "install or upgrade the ColdFront extension, or set claim.mode to the mode that the other writers use",
+			What:   "schema coldfront exists but has no claim function",
+			Where:  server.address,
+			Advice: "install or upgrade the ColdFront extension, or set claim.mode to the mode that the other writers use",
 		}
 	case info.hasSpock:
 		return nil, &SetupError{
-			What:  "an advisory lock would not exclude writers on other Spock nodes",
-			Where: server.address,
-			Hint:  "install ColdFront or the bakery, or set claim.mode to advisory if all writers use this node",
+			What:   "an advisory lock would not exclude writers on other Spock nodes",
+			Where:  server.address,
+			Advice: "install ColdFront or the bakery, or set claim.mode to advisory if all writers use this node",
 		}
 	}
 

@@ -24,7 +24,7 @@ func requireSetupError(t *testing.T, cfg claim.Config) *claim.SetupError {
 	_, err := claim.Open(context.Background(), cfg)
 	var setup *claim.SetupError
 	require.ErrorAs(t, err, &setup)
-	require.NotEmpty(t, setup.Hint, "a setup error needs a hint")
+	require.NotEmpty(t, setup.Advice, "a setup error needs advice")
 	return setup
 }
 
@@ -99,7 +99,7 @@ func TestOpen_AutoRejectsOtherDatabase(t *testing.T) {
 		t.Helper()
 		err := requireSetupError(t, claim.Config{Mode: claim.ModeAuto, DSN: dsn})
 		require.ErrorContains(t, err, want)
-		require.Contains(t, err.Hint, "set claim.mode to advisory")
+		require.Contains(t, err.Advice, "set claim.mode to advisory")
 		open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: dsn})
 	}
 

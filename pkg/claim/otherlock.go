@@ -52,12 +52,12 @@ func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 	const optIn = ", or set claim.mode to advisory if all writers of the tables use this database"
 	elsewhere := func(where string) error {
 		return &SetupError{What: fmt.Sprintf("%s, but is not installed in database %s", where, current), Where: s.address,
-			Hint: "name the database that the other writers use in the DSN" + optIn}
+			Advice: "name the database that the other writers use in the DSN" + optIn}
 	}
 	switch {
 	case removed:
 		return &SetupError{What: "this database was removed from a bakery mesh, whose writers take no advisory lock", Where: s.address,
-			Hint: "connect to a member of the mesh; if the mesh no longer exists, run DROP SCHEMA bakery_removed" + optIn}
+			Advice: "connect to a member of the mesh; if the mesh no longer exists, run DROP SCHEMA bakery_removed" + optIn}
 	case bakeryIn != nil:
 		return elsewhere("the bakery is or was in database " + *bakeryIn)
 	case coldFrontIn != nil:
@@ -85,7 +85,7 @@ func (s *pgServer) checkNotHeldElsewhere(ctx context.Context, conn *pgx.Conn, ke
 		return nil
 	}
 	return &SetupError{What: "another writer holds this table's claim in database " + *databases, Where: s.address,
-		Hint: "name the same database in every DSN, or set claim.mode to advisory if that writer's table is a copy"}
+		Advice: "name the same database in every DSN, or set claim.mode to advisory if that writer's table is a copy"}
 }
 
 // hasColdFrontSettings reports whether the server's configuration sets up ColdFront. Only a loaded

@@ -64,7 +64,7 @@ func newServer(cfg Config) (*pgServer, error) {
 	}
 	conf, err := schema.ParseDSN(cfg.DSN)
 	if err != nil {
-		return nil, &SetupError{What: "PostgreSQL DSN cannot be used", Hint: "correct the DSN", Err: err}
+		return nil, &SetupError{What: "PostgreSQL DSN cannot be used", Advice: "correct the DSN", Err: err}
 	}
 
 	// Avoid prepared statements, because a pooler may switch sessions between transactions. The
@@ -103,7 +103,7 @@ func (c Config) checkGrace() error {
 	}
 	return &SetupError{
 		What: fmt.Sprintf("grace period of %s is too long", c.Timing.Grace), Err: &GraceError{Max: maxGrace},
-		Hint: "shorten it (claim exec --grace), or in bakery mode raise the mesh's window",
+		Advice: "shorten it (claim exec --grace), or in bakery mode raise the mesh's window",
 	}
 }
 
@@ -118,8 +118,8 @@ func (s *pgServer) connect(ctx context.Context) (*pgx.Conn, error) {
 	}
 
 	err = &connectError{err}
-	if hint := setupHint(err); hint != "" {
-		return nil, &SetupError{What: "PostgreSQL rejected the claim connection", Where: s.address, Hint: hint, Err: err}
+	if advice := setupAdvice(err); advice != "" {
+		return nil, &SetupError{What: "PostgreSQL rejected the claim connection", Where: s.address, Advice: advice, Err: err}
 	}
 	return nil, fmt.Errorf("connect to PostgreSQL %s: %w", s.address, err)
 }
@@ -141,8 +141,8 @@ func (e *connectError) Error() string {
 	return strings.TrimSpace(lines[0] + " " + strings.Join(attempts, "; "))
 }
 
-// setupHint returns the fix for a connection error, or "" if the error may be transient.
-func setupHint(err error) string {
+// setupAdvice returns the fix for a connection error, or "" if the error may be transient.
+func setupAdvice(err error) string {
 	var (
 		verify   *tls.CertificateVerificationError
 		unknown  x509.UnknownAuthorityError
@@ -218,9 +218,9 @@ func probeServer(ctx context.Context, cfg Config) (*pgServer, serverInfo, error)
 func (s *pgServer) checkSupported(info serverInfo) error {
 	switch {
 	case info.standby:
-		return &SetupError{What: "PostgreSQL is a standby", Where: s.address, Hint: "point the DSN at the primary, or add target_session_attrs=read-write"}
+		return &SetupError{What: "PostgreSQL is a standby", Where: s.address, Advice: "point the DSN at the primary, or add target_session_attrs=read-write"}
 	case info.version < minServerVersion:
-		return &SetupError{What: fmt.Sprintf("PostgreSQL has version %d", info.version), Where: s.address, Hint: "claims need PostgreSQL 15 or newer"}
+		return &SetupError{What: fmt.Sprintf("PostgreSQL has version %d", info.version), Where: s.address, Advice: "claims need PostgreSQL 15 or newer"}
 	}
 	return nil
 }
@@ -287,9 +287,9 @@ func (s *pgServer) checkPooler(info serverInfo) error {
 		return nil
 	}
 	return &SetupError{
-		What:  "connection pooler detected in front of PostgreSQL",
-		Where: s.address,
-		Hint:  "claims need a dedicated session: connect directly, or set claim.pooler to session if the pooler runs in session mode",
+		What:   "connection pooler detected in front of PostgreSQL",
+		Where:  s.address,
+		Advice: "claims need a dedicated session: connect directly, or set claim.pooler to session if the pooler runs in session mode",
 	}
 }
 

@@ -188,7 +188,7 @@ func withRecipe(err error, entry *types.Table) error {
 	if aws.ToString(entry.TableType) == externalTable {
 		return err
 	}
-	return catalog.WithHint(err, "for Amazon S3 Tables, use its REST endpoint with catalog.type rest, as in docs/guides/catalogs.md")
+	return catalog.WithAdvice(err, "for Amazon S3 Tables, use its REST endpoint with catalog.type rest, as in docs/guides/catalogs.md")
 }
 
 var errNoVersionID = errors.New("the Glue table has no version ID, so it cannot be updated atomically")

@@ -215,7 +215,7 @@ func verifyConditionalAlter(ctx context.Context, conn *connection, current table
 	case errors.Is(err, table.ErrCommitFailed):
 		return nil
 	case err == nil, isRejection(err) && strings.Contains(err.Error(), "partition keys"):
-		return catalog.WithHint(
+		return catalog.WithAdvice(
 			fmt.Errorf("the metastore at %s cannot swap a metadata location atomically, so a commit could overwrite another", conn.address),
 			"upgrade it to Hive 4, Hive 2.3.10 or a build with HIVE-26882",
 		)

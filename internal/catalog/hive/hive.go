@@ -80,7 +80,7 @@ var _ catalog.AtomicityChecker = (*backend)(nil)
 func (b *backend) Connect(ctx context.Context, storage *backends.Store) error {
 	for _, key := range []string{kerberosKey, saslKey} {
 		if strings.EqualFold(b.props[key], "true") {
-			return catalog.WithHint(fmt.Errorf("%s is set, but Kerberos is not supported", key), saslHint)
+			return catalog.WithAdvice(fmt.Errorf("%s is set, but Kerberos is not supported", key), saslAdvice)
 		}
 	}
 	addresses, err := parseAddresses(b.settings.URI)

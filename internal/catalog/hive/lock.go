@@ -57,7 +57,7 @@ func (l *tableLock) acquire(ctx context.Context) error {
 
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return catalog.WithHint(
+		return catalog.WithAdvice(
 			fmt.Errorf("wait for metastore lock: %w", err),
 			"another writer holds the table's lock: find it with SHOW LOCKS, or in the HIVE_LOCKS table of the metastore's database",
 		)
@@ -90,7 +90,7 @@ func (l *tableLock) request(ctx context.Context) (*hms.LockResponse, error) {
 	})
 	if isThriftException(err) {
 		l.failed = true
-		return nil, catalog.WithHint(err, "if no writer uses metastore locks, set the table property "+lockKey+"=false")
+		return nil, catalog.WithAdvice(err, "if no writer uses metastore locks, set the table property "+lockKey+"=false")
 	}
 	if err != nil {
 		return nil, err //nolint:wrapcheck // acquire wraps the error.

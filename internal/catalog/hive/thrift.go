@@ -24,8 +24,8 @@ import (
 
 const (
 	defaultPort = "9083"
-	uriHint     = "set catalog.uri to the value of hive.metastore.uris, such as thrift://metastore:9083"
-	saslHint    = "use a metastore instance with hive.metastore.sasl.enabled=false, or the metastore's Iceberg REST endpoint"
+	uriAdvice   = "set catalog.uri to the value of hive.metastore.uris, such as thrift://metastore:9083"
+	saslAdvice  = "use a metastore instance with hive.metastore.sasl.enabled=false, or the metastore's Iceberg REST endpoint"
 )
 
 // parseAddresses returns the host:port of each URI in a comma-separated list.
@@ -34,7 +34,7 @@ func parseAddresses(uris string) ([]string, error) {
 	for uri := range strings.SplitSeq(uris, ",") {
 		u, err := url.Parse(strings.TrimSpace(uri))
 		if err != nil || u.Scheme != "thrift" || u.Hostname() == "" || u.User != nil {
-			return nil, catalog.WithHint(errors.New("invalid metastore URI"), uriHint)
+			return nil, catalog.WithAdvice(errors.New("invalid metastore URI"), uriAdvice)
 		}
 		addresses = append(addresses, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPort)))
 	}
@@ -118,7 +118,7 @@ func (c *connection) handshake(ctx context.Context, ugi string) error {
 		if requiresSASL(ctx, c.address) {
 			return errSASL
 		}
-		return catalog.WithUnreachableHint(err, uriHint+"; TLS and framed transport are not supported")
+		return catalog.WithUnreachableAdvice(err, uriAdvice+"; TLS and framed transport are not supported")
 	}
 	if err != nil && !isThriftException(err) {
 		return err //nolint:wrapcheck // Call names the request.
@@ -160,9 +160,9 @@ func (c *connection) Call(ctx context.Context, method string, args, result thrif
 
 var (
 	errClosed = errors.New("the connection was closed without a response")
-	errSASL   = catalog.WithHint(
+	errSASL   = catalog.WithAdvice(
 		errors.New("the server requires Kerberos or other SASL authentication, which is not supported"),
-		"check that catalog.uri is not HiveServer2, and "+saslHint,
+		"check that catalog.uri is not HiveServer2, and "+saslAdvice,
 	)
 )
 
@@ -206,9 +206,9 @@ func (c *connection) awaitResponse() error {
 	case saslBad, saslError:
 		return errSASL
 	case tlsAlert:
-		return catalog.WithHint(errors.New("the server requires TLS, which is not supported for Thrift"), "set catalog.uri to a local TLS tunnel")
+		return catalog.WithAdvice(errors.New("the server requires TLS, which is not supported for Thrift"), "set catalog.uri to a local TLS tunnel")
 	}
-	return catalog.WithHint(errors.New("the server is not a Hive Metastore"), uriHint+", or to an http(s) URL for a REST catalog")
+	return catalog.WithAdvice(errors.New("the server is not a Hive Metastore"), uriAdvice+", or to an http(s) URL for a REST catalog")
 }
 
 // isThriftException reports whether the server responded with an error, and so has finished the request.

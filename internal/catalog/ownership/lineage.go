@@ -45,7 +45,7 @@ type metadataLineage struct {
 	entryID func() (string, error) // of the table's catalog entry
 
 	unlogged       []store.Object // newest first
-	hints          versionHints
+	versionHints   versionHintSet
 	ancestors      map[uint64]bool                  // versions that were committed through this catalog entry
 	oldestLinkedMs int64                            // timestamp of the oldest version linked to the current one
 	writes         map[string]metadatafile.Snapshot // lastWrite by metadata file
@@ -57,7 +57,7 @@ type metadataLineage struct {
 }
 
 // newMetadataLineage starts from a listing, which may include files of other tables.
-func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object, hints versionHints) *metadataLineage {
+func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object, versionHints versionHintSet) *metadataLineage {
 	logged := map[uint64]bool{}
 	for _, location := range append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()) {
 		logged[VersionKey(location)] = true
@@ -68,7 +68,7 @@ func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object
 
 	return &metadataLineage{
 		tbl: tbl, files: files, unlogged: unlogged, oldestLinkedMs: tbl.Metadata().LastUpdatedMillis(),
-		hints: hints, ancestors: map[uint64]bool{}, writes: map[string]metadatafile.Snapshot{},
+		versionHints: versionHints, ancestors: map[uint64]bool{}, writes: map[string]metadatafile.Snapshot{},
 	}
 }
 
@@ -105,7 +105,7 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 			continue
 		}
 		if l.ancestors[key] {
-			if !l.hints.leadTo(c.Path) {
+			if !l.versionHints.leadTo(c.Path) {
 				l.obsolete = append(l.obsolete, c)
 			}
 			continue
@@ -195,7 +195,7 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 	// A version hint points only to a committed version.
 	base := v.Base()
 	predatesHistory := v.UpdatedMs <= l.oldestLinkedMs
-	if WasCommittedElsewhere(base, l.ancestors[VersionKey(base.MetadataFile)], l.oldestLinkedMs) || (l.hints.leadTo(v.Path) && !predatesHistory) {
+	if WasCommittedElsewhere(base, l.ancestors[VersionKey(base.MetadataFile)], l.oldestLinkedMs) || (l.versionHints.leadTo(v.Path) && !predatesHistory) {
 		return l.divergedError(v)
 	}
 
@@ -223,7 +223,7 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 			l.ancestors[VersionKey(entry.MetadataFile)] = true
 		}
 	}
-	if !l.hints.leadTo(c.Path) {
+	if !l.versionHints.leadTo(c.Path) {
 		l.obsolete = append(l.obsolete, c)
 	}
 	return nil

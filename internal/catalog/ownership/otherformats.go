@@ -13,8 +13,8 @@ import (
 	"compactor/internal/store"
 )
 
-// externalOverrideHint tells the operator how to maintain a table that another system seems to manage.
-const externalOverrideHint = "set allow_externally_managed (--allow-externally-managed)"
+// externalOverrideAdvice tells the operator how to maintain a table that another system seems to manage.
+const externalOverrideAdvice = "set allow_externally_managed (--allow-externally-managed)"
 
 // otherFormat is a table format that can publish Iceberg metadata for its own data files.
 type otherFormat struct {
@@ -89,5 +89,5 @@ func rejectOtherFormats(ctx context.Context, tbl *table.Table, files *store.FS) 
 		return nil
 	}
 	return outcome.WithLimitation(outcome.LimitationExternal, fmt.Errorf("%s also holds a %[2]s table, which may need the same files; maintain it with %[2]s, "+
-		"or, if it is no longer used, remove its metadata or %[3]s: %[4]w", location, otherFormats[i].name, externalOverrideHint, outcome.ErrSkipped))
+		"or, if it is no longer used, remove its metadata or %[3]s: %[4]w", location, otherFormats[i].name, externalOverrideAdvice, outcome.ErrSkipped))
 }

@@ -120,9 +120,9 @@ func CheckManager(ctx context.Context, tbl *table.Table, allowExternallyManaged 
 type Request struct {
 	Commits, Deletes bool
 
-	ListedRoots []string       // directories that the step has listed
-	Versions    []store.Object // the metadata files in them that the table does not reference
-	HintDirs    []string       // the directories in them that have a version hint
+	ListedRoots     []string       // directories that the step has listed
+	Versions        []store.Object // the metadata files in them that the table does not reference
+	VersionHintDirs []string       // the directories in them that have a version hint
 }
 
 // Verdict classifies the table's metadata files that are in storage but not in its metadata log.
@@ -183,12 +183,12 @@ func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 		return newMetadataLineage(tbl, files, nil, nil), nil
 	}
 
-	var hints versionHints
+	var versionHints versionHintSet
 	var listed []store.Object
 	requests, listCtx := errgroup.WithContext(ctx)
 	requests.Go(func() (err error) {
 		defer parallel.Recover(&err)
-		hints, err = readVersionHints(files, tablepath.DistinctDirs(slices.Concat(tablepath.MetadataDirs(tbl), c.HintDirs)))
+		versionHints, err = readVersionHints(files, tablepath.DistinctDirs(slices.Concat(tablepath.MetadataDirs(tbl), c.VersionHintDirs)))
 		return err
 	})
 	requests.Go(func() (err error) {
@@ -200,7 +200,7 @@ func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 		return nil, fmt.Errorf("look for commits to %s that bypassed the catalog: %w", tablename.Of(tbl), err)
 	}
 
-	lineage := newMetadataLineage(tbl, files, slices.Concat(c.Versions, listed), hints)
+	lineage := newMetadataLineage(tbl, files, slices.Concat(c.Versions, listed), versionHints)
 	if len(c.ListedRoots) == 0 {
 		lineage.unlogged = lineage.unlogged[:min(len(lineage.unlogged), lineageLimit)]
 	}

@@ -285,23 +285,23 @@ func requireMaintained(f *steptest.Fixture) {
 
 func TestOwnership_VersionHint(t *testing.T) {
 	t.Parallel()
-	newHinted := func(t *testing.T, hadoopNames bool) (f *steptest.Fixture, hintFile string) {
+	newWithVersionHint := func(t *testing.T, hadoopNames bool) (f *steptest.Fixture, versionHintFile string) {
 		t.Parallel()
 		f = steptest.New(t, steptest.Options{})
 		file := strings.TrimPrefix(tabletest.AppendFiles(t, f.CreateTable(f.Ident), 3, 2).MetadataLocation(), "file://")
-		hint, hintFile := strings.TrimSuffix(filepath.Base(file), ".metadata.json"), filepath.Dir(file)+"/version-hint.text"
+		hint, versionHintFile := strings.TrimSuffix(filepath.Base(file), ".metadata.json"), filepath.Dir(file)+"/version-hint.text"
 		if hadoopNames {
 			hint = "4\n"
 			require.NoError(t, os.Rename(file, filepath.Dir(file)+"/v4.metadata.json"))
 			f.PointEntry(f.Ident, "file://"+filepath.Dir(file)+"/v4.metadata.json")
 		}
-		require.NoError(t, os.WriteFile(hintFile, []byte(hint), 0o600))
-		return f, hintFile
+		require.NoError(t, os.WriteFile(versionHintFile, []byte(hint), 0o600))
+		return f, versionHintFile
 	}
 
 	for name, hadoopNames := range map[string]bool{"a version number": true, "a file name": false} {
 		t.Run(name, func(t *testing.T) {
-			f, _ := newHinted(t, hadoopNames)
+			f, _ := newWithVersionHint(t, hadoopNames)
 			requireDeletesRejected(f, f, "version-hint.text")
 			requireCommitsRejected(f, f, "version-hint.text")
 
@@ -311,19 +311,19 @@ func TestOwnership_VersionHint(t *testing.T) {
 	}
 
 	t.Run("writers have moved to the catalog", func(t *testing.T) {
-		f, hintFile := newHinted(t, true)
+		f, versionHintFile := newWithVersionHint(t, true)
 		tabletest.AppendFiles(t, f.Load(), 1, 2)
 		_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
 		require.NoError(t, err)
 		requireDeletesRejected(f, f, "old version v4.metadata.json")
 
-		require.NoError(t, os.Remove(hintFile))
+		require.NoError(t, os.Remove(versionHintFile))
 		tabletest.AppendFiles(t, f.Load(), 2, 2)
 		requireMaintained(f)
 	})
 
 	t.Run("the hinted snapshot has expired", func(t *testing.T) {
-		f, _ := newHinted(t, true)
+		f, _ := newWithVersionHint(t, true)
 		tx := tabletest.AppendFiles(t, f.Load(), 1, 2).NewTransaction()
 		require.NoError(t, tx.ExpireSnapshots(table.WithOlderThan(0), table.WithRetainLast(1)))
 		_, err := tx.Commit(t.Context())

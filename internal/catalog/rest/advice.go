@@ -14,49 +14,49 @@ import (
 	"compactor/internal/store"
 )
 
-func (b *backend) Hint(err error) error {
+func (b *backend) Advise(err error) error {
 	// iceberg-go preserves only the message of a failed token request, not the error's type.
 	isTokenError := errors.Is(err, icerest.ErrOAuthError)
 	tokenErrorContains := func(s string) bool { return isTokenError && strings.Contains(err.Error(), s) }
 
 	switch {
 	case errors.Is(err, errDowngrade), tokenErrorContains(errDowngrade.Error()):
-		return catalog.WithHint(err, hintDowngrade)
+		return catalog.WithAdvice(err, downgradeAdvice)
 	case errors.Is(err, errGoogleToken), errors.Is(err, icerest.ErrUnauthorized) && usesGoogleAuth(b.settings):
-		return catalog.WithHint(err, hintGoogleCredentials)
+		return catalog.WithAdvice(err, googleCredentialsAdvice)
 	case store.CannotConnect(err), tokenErrorContains("dial tcp"):
-		return b.withUnreachableHint(err, catalog.HintUnreachable)
+		return b.withUnreachableAdvice(err, catalog.UnreachableAdvice)
 	case errors.Is(err, context.DeadlineExceeded), tokenErrorContains(context.DeadlineExceeded.Error()),
 		tokenErrorContains("Client.Timeout exceeded"): // net/http's message while awaiting headers
-		return b.withUnreachableHint(err, catalog.HintTimeout)
+		return b.withUnreachableAdvice(err, catalog.TimeoutAdvice)
 	case tokenErrorContains(tokenServerFailure):
-		return catalog.WithUnreachableHint(err, "try again later, or check the token server (catalog.oauth2_server_uri)")
+		return catalog.WithUnreachableAdvice(err, "try again later, or check the token server (catalog.oauth2_server_uri)")
 	case isTokenError:
-		return catalog.WithHint(err, "no token was granted: check catalog.credential, catalog.scope and catalog.oauth2_server_uri; "+
+		return catalog.WithAdvice(err, "no token was granted: check catalog.credential, catalog.scope and catalog.oauth2_server_uri; "+
 			"catalog.uri is the part before /v1, often with a path such as /catalog")
 	case errors.Is(err, icerest.ErrUnauthorized), errors.Is(err, icerest.ErrAuthorizationExpired):
-		return catalog.WithHint(err, "the catalog does not accept the credentials: check catalog.credential or catalog.token")
+		return catalog.WithAdvice(err, "the catalog does not accept the credentials: check catalog.credential or catalog.token")
 	case isVendingRejected(err):
-		return catalog.WithHint(err, "the catalog vends no credentials to this job: remove header.X-Iceberg-Access-Delegation from catalog.properties, "+
+		return catalog.WithAdvice(err, "the catalog vends no credentials to this job: remove header.X-Iceberg-Access-Delegation from catalog.properties, "+
 			"and set credentials in storage or in the environment")
 	case errors.Is(err, icerest.ErrForbidden):
-		return catalog.WithHint(err, "the catalog denied permission: check the role's privileges")
+		return catalog.WithAdvice(err, "the catalog denied permission: check the role's privileges")
 	case errors.Is(err, icerest.ErrBadRequest) && b.client == nil: // Once connected, these settings are right.
-		return catalog.WithHint(err, "check catalog.warehouse, and that catalog.uri is an Iceberg REST catalog and not another service, such as the object store")
+		return catalog.WithAdvice(err, "check catalog.warehouse, and that catalog.uri is an Iceberg REST catalog and not another service, such as the object store")
 	case errors.Is(err, errNoCatalog):
-		return catalog.WithHint(err, "check catalog.warehouse, and catalog.uri: it is the part before /v1, often with a path such as /catalog")
+		return catalog.WithAdvice(err, "check catalog.warehouse, and catalog.uri: it is the part before /v1, often with a path such as /catalog")
 	}
 	return nil
 }
 
-// withUnreachableHint adds hint to the error of a catalog that does not respond. It replaces the hint if
+// withUnreachableAdvice adds advice to the error of a catalog that does not respond. It replaces the advice if
 // the server at catalog.uri has directed the client to another address.
-func (b *backend) withUnreachableHint(err error, hint string) error {
+func (b *backend) withUnreachableAdvice(err error, advice string) error {
 	if uri := b.transport.overrideURI.Load(); uri != nil && strings.TrimRight(*uri, "/") != strings.TrimRight(b.settings.URI, "/") {
-		hint = fmt.Sprintf("the catalog responded at %s and gave %s as its address (the uri override in its configuration): "+
+		advice = fmt.Sprintf("the catalog responded at %s and gave %s as its address (the uri override in its configuration): "+
 			"check that this address is reachable, or correct the server's base URI", redact.Address(b.settings.URI), redact.Address(*uri))
 	}
-	return catalog.WithUnreachableHint(err, hint)
+	return catalog.WithUnreachableAdvice(err, advice)
 }
 
 // trimRequestURL returns the cause of a failed request to the catalog at uri, for callers that

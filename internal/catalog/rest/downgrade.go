@@ -15,7 +15,7 @@ import (
 // errDowngrade means that a server reached over https directed the client to a plain http address.
 var errDowngrade = errors.New("rejected a downgrade from https to http")
 
-const hintDowngrade = "the likely cause is a proxy that does not send X-Forwarded-Proto to the server; correct the proxy or the server's base URI"
+const downgradeAdvice = "the likely cause is a proxy that does not send X-Forwarded-Proto to the server; correct the proxy or the server's base URI"
 
 // tlsPolicy keeps tokens and secrets out of unencrypted connections that the operator did not choose.
 // Addresses come from the configuration response, from load responses and from HTTP redirects.

@@ -21,7 +21,7 @@ const (
 	googleAuthManager  = "org.apache.iceberg.gcp.auth.GoogleAuthManager"
 	googleDefaultScope = "https://www.googleapis.com/auth/cloud-platform"
 
-	hintGoogleCredentials = "check the application default credentials, or set gcp.auth.credentials-path in catalog.properties"
+	googleCredentialsAdvice = "check the application default credentials, or set gcp.auth.credentials-path in catalog.properties"
 )
 
 var errGoogleToken = errors.New("get a Google access token")
@@ -56,7 +56,7 @@ func newGoogleAuth(ctx context.Context, s catalog.Settings, base http.RoundTripp
 	ctx = context.WithValue(context.WithoutCancel(ctx), oauth2.HTTPClient, &http.Client{Transport: base, Timeout: s.Timeout})
 	credentials, err := loadGoogleCredentials(ctx, s.Properties)
 	if err != nil {
-		return nil, catalog.WithHint(fmt.Errorf("load Google credentials: %w", err), hintGoogleCredentials)
+		return nil, catalog.WithAdvice(fmt.Errorf("load Google credentials: %w", err), googleCredentialsAdvice)
 	}
 	return &googleAuth{catalog: address, tokens: credentials.TokenSource}, nil
 }

@@ -142,11 +142,11 @@ func TestGoogleAuth_Errors(t *testing.T) {
 	f := newFakeBigLake(t)
 	f.revoked.Store(true)
 	for want, change := range map[string]func(*catalog.Settings){
-		"invalid_grant":       func(*catalog.Settings) {},
-		hintGoogleCredentials: func(*catalog.Settings) {},
-		"cannot be combined":  func(s *catalog.Settings) { s.Token = "static" },
-		"both a key file":     func(s *catalog.Settings) { s.Properties["gcp.auth.credentials-json"] = f.key },
-		"read key file":       func(s *catalog.Settings) { s.Properties["gcp.auth.credentials-path"] += ".missing" },
+		"invalid_grant":         func(*catalog.Settings) {},
+		googleCredentialsAdvice: func(*catalog.Settings) {},
+		"cannot be combined":    func(s *catalog.Settings) { s.Token = "static" },
+		"both a key file":       func(s *catalog.Settings) { s.Properties["gcp.auth.credentials-json"] = f.key },
+		"read key file":         func(s *catalog.Settings) { s.Properties["gcp.auth.credentials-path"] += ".missing" },
 	} {
 		o := f.options()
 		change(&o.Catalog)

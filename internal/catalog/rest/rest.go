@@ -56,7 +56,7 @@ type backend struct {
 }
 
 var _ interface {
-	catalog.Hinter
+	catalog.Adviser
 	catalog.Timeouter
 	catalog.Signer
 	catalog.ViewFinder

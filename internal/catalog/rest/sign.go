@@ -59,7 +59,7 @@ func (t *transport) postSignRequest(ctx context.Context, target string, body []b
 
 	resp, err := t.http.Send(req)
 	if errors.Is(err, errDowngrade) { // The status prevents retries.
-		return nil, "", &store.SignError{Status: http.StatusBadRequest, Err: catalog.WithHint(err, hintDowngrade)}
+		return nil, "", &store.SignError{Status: http.StatusBadRequest, Err: catalog.WithAdvice(err, downgradeAdvice)}
 	}
 	if err != nil {
 		return nil, "", &store.SignError{Err: fmt.Errorf("%s: %w", target, err)}

@@ -64,7 +64,7 @@ func TestCancelDuringOpen(t *testing.T) {
 					_, err := registry.Open(ctx, catalogtest.LakeOptions(lake, proxy.URL))
 					return err
 				})
-				require.NotContains(t, err.Error(), "check catalog.", "cancellation must not produce a configuration hint")
+				require.NotContains(t, err.Error(), "check catalog.", "cancellation must not produce configuration advice")
 			})
 		}
 	})

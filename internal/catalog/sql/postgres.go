@@ -83,12 +83,12 @@ func (b *backend) openPostgres(ctx context.Context, uri databaseURI) error {
 
 	switch {
 	case isReadOnly:
-		b.readOnly = catalog.WithHint(
+		b.readOnly = catalog.WithAdvice(
 			errors.New("the catalog database is read-only"),
 			"set catalog.uri to the primary server, and check the role's default_transaction_read_only",
 		)
 	case !canUpdate:
-		b.readOnly = catalog.WithHint(
+		b.readOnly = catalog.WithAdvice(
 			fmt.Errorf("role %s cannot commit to the catalog", role),
 			fmt.Sprintf("run GRANT UPDATE ON %s.iceberg_tables TO %s", schema.identifier, role),
 		)
@@ -106,7 +106,7 @@ func connectionCause(err error) error {
 		return lookup
 	}
 	if message := err.Error(); strings.Contains(message, "tls error") || strings.Contains(message, "tls: ") {
-		return catalog.WithHint(err, "check the ssl, sslmode and sslrootcert parameters of catalog.uri")
+		return catalog.WithAdvice(err, "check the ssl, sslmode and sslrootcert parameters of catalog.uri")
 	}
 	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return network
@@ -132,8 +132,8 @@ func isPostgresRejection(err error) bool {
 	return false
 }
 
-// postgresHint returns advice for an error that PostgreSQL or PgBouncer sent, or "" if there is none.
-func postgresHint(err error) string {
+// postgresAdvice returns advice for an error that PostgreSQL or PgBouncer sent, or "" if there is none.
+func postgresAdvice(err error) string {
 	switch sqlState(err) {
 	case pgInvalidPassword:
 		return "check the user and password in catalog.uri, the jdbc.user and jdbc.password properties, or PGUSER and PGPASSWORD"

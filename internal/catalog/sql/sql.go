@@ -54,7 +54,7 @@ type backend struct {
 }
 
 var _ interface {
-	catalog.Hinter
+	catalog.Adviser
 	catalog.Timeouter
 	catalog.WritableChecker
 } = (*backend)(nil)
@@ -110,9 +110,9 @@ func (b *backend) Close() error {
 
 func (b *backend) CheckWritable() error { return b.readOnly }
 
-func (b *backend) Hint(err error) error {
-	if hint := postgresHint(err); hint != "" {
-		return catalog.WithHint(err, hint)
+func (b *backend) Advise(err error) error {
+	if advice := postgresAdvice(err); advice != "" {
+		return catalog.WithAdvice(err, advice)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (b *backend) ReadPointer(ctx context.Context, ident table.Identifier) (meta
 			return fmt.Errorf("%w: %w", table.ErrCommitFailed, err)
 		}
 		if sqlState(err) == pgFeatureNotSupported {
-			err = catalog.WithHint(err, "the database manages this table itself, as pg_lake does: exclude the table from maintenance")
+			err = catalog.WithAdvice(err, "the database manages this table itself, as pg_lake does: exclude the table from maintenance")
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", swapFailed, err)

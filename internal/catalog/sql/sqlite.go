@@ -20,7 +20,7 @@ import (
 // SQLite file.
 const busyTimeout = "10000"
 
-const sqliteFileHint = "set catalog.uri to the SQLite file of an existing catalog"
+const sqliteFileAdvice = "set catalog.uri to the SQLite file of an existing catalog"
 
 // openSQLite opens a database file. Unless MustExist is set, it creates the file and the catalog's tables.
 func (b *backend) openSQLite(ctx context.Context, uri databaseURI) error {
@@ -32,11 +32,11 @@ func (b *backend) openSQLite(ctx context.Context, uri databaseURI) error {
 	if !b.settings.MustExist {
 		err = os.MkdirAll(filepath.Dir(path), 0o755)
 	} else if _, err = os.Stat(path); errors.Is(err, os.ErrNotExist) {
-		hint := sqliteFileHint
+		advice := sqliteFileAdvice
 		if strings.HasPrefix(uri.address, "///") && !filepath.IsAbs(path) {
-			hint += " (this path is relative; an absolute path has four slashes, as in sqlite:////data/catalog.db)"
+			advice += " (this path is relative; an absolute path has four slashes, as in sqlite:////data/catalog.db)"
 		}
-		return catalog.WithHint(os.ErrNotExist, hint)
+		return catalog.WithAdvice(os.ErrNotExist, advice)
 	}
 	if err != nil {
 		return fmt.Errorf("open database: %w", err)
@@ -56,7 +56,7 @@ func (b *backend) openSQLite(ctx context.Context, uri databaseURI) error {
 		}
 	}
 	if _, err := b.db.ExecContext(ctx, "SELECT 1 FROM iceberg_tables, iceberg_namespace_properties LIMIT 0"); err != nil {
-		return catalog.WithHint(fmt.Errorf("open database: %w", err), sqliteFileHint)
+		return catalog.WithAdvice(fmt.Errorf("open database: %w", err), sqliteFileAdvice)
 	}
 	return nil
 }

@@ -30,9 +30,9 @@ func isHarmlessKey(key string, declared []string) bool {
 	return bookmark.IsDescriptive(key)
 }
 
-// ReleaseHint tells the operator the narrowest way to release the snapshots that are retained for writers.
-// With alwaysOverride, it includes OverrideHint even if there is a narrower way.
-func ReleaseHint(writers []result.RetainedStream, alwaysOverride bool) string {
+// ReleaseAdvice tells the operator the narrowest way to release the snapshots that are retained for writers.
+// With alwaysOverride, it includes OverrideAdvice even if there is a narrower way.
+func ReleaseAdvice(writers []result.RetainedStream, alwaysOverride bool) string {
 	var keys []string
 	hasEngine := false
 	for _, w := range writers {
@@ -44,16 +44,16 @@ func ReleaseHint(writers []result.RetainedStream, alwaysOverride bool) string {
 		keys = append(keys, names...)
 	}
 	if len(keys) == 0 {
-		return OverrideHint
+		return OverrideAdvice
 	}
 
 	slices.Sort(keys)
-	hint := fmt.Sprintf("add %q to expire.harmless_summary_keys, unless a writer records its progress there",
+	advice := fmt.Sprintf("add %q to expire.harmless_summary_keys, unless a writer records its progress there",
 		strings.Join(slices.Compact(keys), keySeparator))
 	if hasEngine {
-		hint += "; a streaming job also needs snapshots: " + OverrideHint
+		advice += "; a streaming job also needs snapshots: " + OverrideAdvice
 	} else if alwaysOverride {
-		hint += "; " + OverrideHint
+		advice += "; " + OverrideAdvice
 	}
-	return hint
+	return advice
 }

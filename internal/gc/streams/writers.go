@@ -25,8 +25,8 @@ import (
 // DefaultMaxAge is how long a streaming writer may stay stopped and still be restored.
 const DefaultMaxAge = planner.DefaultStreamMaxAge
 
-// OverrideHint tells the operator how to end the protection of a streaming writer.
-const OverrideHint = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
+// OverrideAdvice tells the operator how to end the protection of a streaming writer.
+const OverrideAdvice = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
 
 // Snapshot summary keys in which Iceberg's streaming sinks record their progress.
 const (

@@ -22,22 +22,24 @@ const (
 
 // Build concatenates the selected rows of the inputs into one chunk, without modifying the inputs.
 // It moves the pages that are complete, large enough and have a suitable codec and encoding, unless a dictionary or a higher
-// compression level makes them much smaller, and encodes the rest. The hints carry decisions over from the column's previous chunks.
+// compression level makes them much smaller, and encodes the rest. The decisions are those of the column's previous chunks.
 //
 // Only if there are several inputs, the error may be ErrExpanded. A single input keeps a dictionary that it
 // depends on, even if that exceeds Options.DictionaryBytes.
-func Build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+func Build(desc parquet.ColumnDescriptor, inputs []Input, decisions *Decisions, o Options) (*Output, error) {
 	release := o.reservePages(decodingBytes(inputs...))
 	defer release()
 
 	limit := limitOfInputs(inputs, o)
 	if len(inputs) > 1 && !o.MayExpand {
-		return build(desc, inputs, hints, o, limit)
+		return build(desc, inputs, decisions, o, limit)
 	}
-	return encodeWithin(limit, hints, o, func(limit expansionLimit, o Options) (*Output, error) { return build(desc, inputs, hints, o, limit) })
+	return encodeWithin(limit, decisions, o, func(limit expansionLimit, o Options) (*Output, error) {
+		return build(desc, inputs, decisions, o, limit)
+	})
 }
 
-func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
+func build(desc parquet.ColumnDescriptor, inputs []Input, decisions *Decisions, o Options, limit expansionLimit) (*Output, error) {
 	plan := planMoves(inputs, o)
 	switch isWeak, err := plan.hasWeakCompression(inputs, o); {
 	case err != nil:
@@ -45,24 +47,24 @@ func build(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Option
 	case isWeak:
 		plan = withoutMoves(inputs)
 	case plan.movesValues:
-		if out, err := tryEncoding(desc, inputs, hints, o); out != nil || err != nil {
+		if out, err := tryEncoding(desc, inputs, decisions, o); out != nil || err != nil {
 			return out, err
 		}
 	}
-	return plan.execute(desc, inputs, hints, o, limit)
+	return plan.execute(desc, inputs, decisions, o, limit)
 }
 
 // execute builds a chunk from the inputs that the plan was made for.
-func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options, limit expansionLimit) (*Output, error) {
+func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, decisions *Decisions, o Options, limit expansionLimit) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 	scratch.pending.desc = desc
 	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
-	chunk := newChunkWriter(desc, hints, o, scratch)
+	chunk := newChunkWriter(desc, decisions, o, scratch)
 	chunk.limit = limit
-	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, hints)}
+	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, decisions)}
 	b.encoder.needsDictionary = p.isTrial
 	if p.dictionary {
 		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
@@ -81,13 +83,13 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, hints 
 	return b.encoder.finish()
 }
 
-// Encode encodes all rows of a vector as one chunk. The hints are as for Build.
-func Encode(v *Vector, hints *Hints, o Options) (*Output, error) {
+// Encode encodes all rows of a vector as one chunk. The decisions are as for Build.
+func Encode(v *Vector, decisions *Decisions, o Options) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
-	return encodeWithin(limitOfVector(v, o), hints, o, func(limit expansionLimit, o Options) (*Output, error) {
-		e := newEncoder(newChunkWriter(v.desc, hints, o, scratch), hints)
+	return encodeWithin(limitOfVector(v, o), decisions, o, func(limit expansionLimit, o Options) (*Output, error) {
+		e := newEncoder(newChunkWriter(v.desc, decisions, o, scratch), decisions)
 		e.chunk.limit = limit
 		if err := e.encode(v); err != nil {
 			return nil, err

@@ -30,7 +30,7 @@ func TestBuild_MovesOnlyGoodPages(t *testing.T) {
 		"part of a dictionary chunk": {[]Input{partial}, 0, 1},
 		"two dictionaries":           {[]Input{indexed, indexed}, 0, 4},
 	} {
-		out, err := Build(desc, c.inputs, &Hints{}, o)
+		out, err := Build(desc, c.inputs, &Decisions{}, o)
 		require.NoError(t, err)
 		assert.Equal(t, c.moved, out.Counts.Moved, name)
 		assert.Equal(t, c.encoded, out.Counts.Encoded, name)
@@ -52,7 +52,7 @@ func TestBuild_EncodesDeltaPagesAgain(t *testing.T) {
 		v.encoding = encoding
 		in := encodeInput(t, v, o)
 
-		out, err := Build(desc, []Input{in, in}, &Hints{}, o)
+		out, err := Build(desc, []Input{in, in}, &Decisions{}, o)
 		require.NoError(t, err)
 
 		assert.Equal(t, wantMoved, out.Counts.Moved, encoding)
@@ -85,7 +85,7 @@ func BenchmarkBuild(b *testing.B) {
 				in.Rows.Deleted.Add(row)
 			}
 			for b.Loop() {
-				_, err := Build(v.desc, []Input{in}, &Hints{}, o)
+				_, err := Build(v.desc, []Input{in}, &Decisions{}, o)
 				require.NoError(b, err)
 			}
 		})

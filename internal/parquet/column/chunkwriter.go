@@ -25,9 +25,9 @@ type chunkWriter struct {
 	pageCounts    map[parquet.PageEncodingStats]int32
 }
 
-func newChunkWriter(desc parquet.ColumnDescriptor, hints *Hints, o Options, scratch *buffers) *chunkWriter {
+func newChunkWriter(desc parquet.ColumnDescriptor, decisions *Decisions, o Options, scratch *buffers) *chunkWriter {
 	return &chunkWriter{
-		desc: desc, opts: o, scratch: scratch, levels: &hints.levels,
+		desc: desc, opts: o, scratch: scratch, levels: &decisions.levels,
 		out: &Output{Codec: o.Codec}, pageCounts: make(map[parquet.PageEncodingStats]int32),
 	}
 }

@@ -81,7 +81,7 @@ func asInput(t testing.TB, desc parquet.ColumnDescriptor, out *Output, o Options
 
 func encodeInput(t testing.TB, v *Vector, o Options) Input {
 	t.Helper()
-	out, err := Encode(v, &Hints{}, o)
+	out, err := Encode(v, &Decisions{}, o)
 	require.NoError(t, err)
 	return asInput(t, v.desc, out, o)
 }

@@ -3,10 +3,10 @@ package column
 // decisionReuseCount is the number of later chunks that reuse a sample-based decision.
 const decisionReuseCount = 7
 
-// Hints caches decisions made by sampling a chunk, so that the column's next chunks can skip
-// sampling. Hints affect the output's size but never its correctness. The zero value is ready to
+// Decisions caches the choices made by sampling a chunk, so that the column's next chunks can skip
+// sampling. Decisions affect the output's size but never its correctness. The zero value is ready to
 // use. It is not safe for concurrent use.
-type Hints struct {
+type Decisions struct {
 	useDictionary cachedDecision
 	failedTrial   cachedDecision // see tryEncoding
 	levels        levelChoices

@@ -197,14 +197,14 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 	entries := e.dictionary.values.len()
 	use, decided := true, true
 	if entries == 0 {
-		use, decided = e.hints.useDictionary.get()
+		use, decided = e.decisions.useDictionary.get()
 	}
 	if !decided && e.isNearlyUnique(v) {
 		use, decided = false, true
-		e.hints.useDictionary.set(false)
+		e.decisions.useDictionary.set(false)
 	}
 
-	// Rows that share few pooled values are cheap to index, and show that a hint is outdated.
+	// Rows that share few pooled values are cheap to index, and show that a decision is outdated.
 	if decided && !use && frequentUses*v.values.len() > len(v.slots) {
 		e.closeDictionary()
 		return nil, nil
@@ -217,7 +217,7 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 	case isFull && float64(uses) <= minFullUses*float64(distinct-entries):
 		use = false
 		if entries == 0 {
-			e.hints.useDictionary.set(false)
+			e.decisions.useDictionary.set(false)
 		}
 	case distinct == 0: // All rows are null.
 		use = false
@@ -228,7 +228,7 @@ func (e *encoder) tryDictionary(v *Vector, alternative parquet.Encoding) (*Vecto
 		if use, err = e.dictionaryPaysOff(indexed, alternative); err != nil {
 			return nil, err
 		}
-		e.hints.useDictionary.set(use)
+		e.decisions.useDictionary.set(use)
 	}
 
 	if !use || isFull {

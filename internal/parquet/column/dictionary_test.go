@@ -63,9 +63,9 @@ func TestDictionary_ChosenByCompressedSize(t *testing.T) {
 }
 
 func TestDictionary_ReusesDecision(t *testing.T) {
-	o, hints := testOptions(), &Hints{}
+	o, decisions := testOptions(), &Decisions{}
 	usesDictionary := func(v *Vector) bool {
-		out, err := Encode(v, hints, o)
+		out, err := Encode(v, decisions, o)
 		require.NoError(t, err)
 		return out.DictionarySize > 0
 	}
@@ -85,7 +85,7 @@ func TestDictionary_StaysClosedAfterOverflow(t *testing.T) {
 	o := testOptions()
 	o.DictionaryBytes = 100
 	unique, repeated := longs(100, func(i int) int { return i }), longs(100, func(i int) int { return i % 3 })
-	e := newEncoder(newChunkWriter(unique.desc, &Hints{}, o, o.Buffers.get()), &Hints{})
+	e := newEncoder(newChunkWriter(unique.desc, &Decisions{}, o, o.Buffers.get()), &Decisions{})
 
 	var want []entry
 	for _, v := range []*Vector{repeated, longs(100, func(i int) int { return i % 9 }), unique, repeated} {

@@ -13,11 +13,11 @@ const maxPageSlots = 1 << 20
 
 // encoder divides vectors into pages and encodes them.
 type encoder struct {
-	desc  parquet.ColumnDescriptor
-	opts  Options
-	hints *Hints
-	chunk *chunkWriter
-	page  *pageBuffers
+	desc      parquet.ColumnDescriptor
+	opts      Options
+	decisions *Decisions
+	chunk     *chunkWriter
+	page      *pageBuffers
 
 	dictionary       *dictionary
 	indexWidth       uint // of the last page of indices
@@ -50,10 +50,10 @@ func (b *pageBuffers) withoutNulls(slots []uint32, hasNulls bool) []uint32 {
 	return present[:n]
 }
 
-func newEncoder(chunk *chunkWriter, hints *Hints) *encoder {
+func newEncoder(chunk *chunkWriter, decisions *Decisions) *encoder {
 	chunk.scratch.dictionary.reset(chunk.desc)
 	return &encoder{
-		desc: chunk.desc, opts: chunk.opts, hints: hints, chunk: chunk, page: &chunk.scratch.page,
+		desc: chunk.desc, opts: chunk.opts, decisions: decisions, chunk: chunk, page: &chunk.scratch.page,
 		dictionary: &chunk.scratch.dictionary, dictionaryClosed: chunk.desc.Type == parquet.Boolean,
 	}
 }

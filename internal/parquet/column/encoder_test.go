@@ -59,6 +59,6 @@ func TestEncode_RejectsHugeRow(t *testing.T) {
 	for range 200 {
 		v.slots, v.rep = append(v.slots, 0), append(v.rep, 1)
 	}
-	_, err := Encode(v, &Hints{}, testOptions())
+	_, err := Encode(v, &Decisions{}, testOptions())
 	require.ErrorContains(t, err, string(parquet.RulePageTooLarge))
 }

@@ -68,13 +68,13 @@ func (l expansionLimit) isExceededBy(out *Output) bool {
 
 // encodeWithin calls encode with the limit. If that is exceeded, it repeats the call with a dictionary
 // that holds all values, regardless of Options.DictionaryBytes and of what earlier chunks suggest.
-func encodeWithin(l expansionLimit, hints *Hints, o Options, encode func(expansionLimit, Options) (*Output, error)) (*Output, error) {
+func encodeWithin(l expansionLimit, decisions *Decisions, o Options, encode func(expansionLimit, Options) (*Output, error)) (*Output, error) {
 	out, err := encode(l, o)
 	if !errors.Is(err, ErrExpanded) {
 		return out, err
 	}
 
-	hints.useDictionary.set(true)
+	decisions.useDictionary.set(true)
 	o.DictionaryBytes = max(o.DictionaryBytes, l.dictionaryBytes)
 	return encode(expansionLimit{}, o)
 }

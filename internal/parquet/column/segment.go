@@ -35,8 +35,8 @@ func (h *segmentHeader) fields() [5]*int {
 	return [...]*int{&h.slots, &h.values, &h.maxCode, &h.codeBytes, &h.valueBytes}
 }
 
-// NewSegment serializes vectors, each of which has its hints. It also returns their total Size after Segment.AppendTo.
-func NewSegment(vectors []*Vector, hints []Hints, o Options) (s Segment, size int64, err error) {
+// NewSegment serializes vectors, each of which has its decisions. It also returns their total Size after Segment.AppendTo.
+func NewSegment(vectors []*Vector, decisions []Decisions, o Options) (s Segment, size int64, err error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
@@ -44,7 +44,7 @@ func NewSegment(vectors []*Vector, hints []Hints, o Options) (s Segment, size in
 	for i, v := range vectors {
 		h := segmentHeader{slots: len(v.slots), maxCode: v.desc.MaxDef}
 		values := &scratch.page.values
-		if indexed := scratch.dictionary.indexRepeated(v, &hints[i], o); indexed != nil {
+		if indexed := scratch.dictionary.indexRepeated(v, &decisions[i], o); indexed != nil {
 			v = indexed
 			values = indexed.values
 			h.maxCode += values.len()
@@ -78,7 +78,7 @@ func NewSegment(vectors []*Vector, hints []Hints, o Options) (s Segment, size in
 }
 
 // indexRepeated is like index, but returns nil unless a new dictionary halves the size of the values.
-func (d *dictionary) indexRepeated(v *Vector, hints *Hints, o Options) *Vector {
+func (d *dictionary) indexRepeated(v *Vector, decisions *Decisions, o Options) *Vector {
 	plain := v.plainBytes()
 	if plain < minIndexedBytes || v.desc.Type == parquet.Boolean {
 		return nil
@@ -86,14 +86,14 @@ func (d *dictionary) indexRepeated(v *Vector, hints *Hints, o Options) *Vector {
 
 	limit := plain / 2
 	if mayFail := len(v.values.data) > limit; mayFail {
-		if use, known := hints.useDictionary.get(); known && !use {
+		if use, known := decisions.useDictionary.get(); known && !use {
 			return nil
 		}
 		limit = min(limit, o.DictionaryBytes)
 	}
 	d.reset(v.desc)
 	indexed := d.index(v, limit)
-	hints.useDictionary.set(indexed != nil)
+	decisions.useDictionary.set(indexed != nil)
 	return indexed
 }
 

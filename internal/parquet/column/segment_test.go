@@ -46,7 +46,7 @@ func TestSegment_RoundTrip(t *testing.T) {
 		out = append(out, NewVector(c.desc))
 	}
 	in[0].hasNulls = true // as after nulls were replaced by a default
-	segment, size, err := NewSegment(in, make([]Hints, len(in)), o)
+	segment, size, err := NewSegment(in, make([]Decisions, len(in)), o)
 	require.NoError(t, err)
 
 	require.NoError(t, segment.AppendTo(out, 0, rows, o, func() error { return nil }))

@@ -19,13 +19,13 @@ func TestTransform_FillsMissingColumn(t *testing.T) {
 	want := longs((rows-10)/2, func(i int) int { return 17 + 2*i })
 	assert.Equal(t, entriesOf(want), entriesOf(decodeInput(t, desc, in, o)))
 
-	_, err := Build(optional(parquet.Int32), []Input{in}, &Hints{}, o)
+	_, err := Build(optional(parquet.Int32), []Input{in}, &Decisions{}, o)
 	require.ErrorIs(t, err, parquet.ErrCorrupt, "row numbers need an INT64 column")
 	in.Transform.Fill = &Fill{Value: []byte{1}}
-	_, err = Build(desc, []Input{in}, &Hints{}, o)
+	_, err = Build(desc, []Input{in}, &Decisions{}, o)
 	require.ErrorIs(t, err, parquet.ErrCorrupt, "an INT64 value needs eight bytes")
 	in.Transform.Fill = nil
-	_, err = Build(parquet.ColumnDescriptor{Type: parquet.Int64}, []Input{in}, &Hints{}, o)
+	_, err = Build(parquet.ColumnDescriptor{Type: parquet.Int64}, []Input{in}, &Decisions{}, o)
 	require.ErrorContains(t, err, "required column has no value")
 }
 

@@ -24,25 +24,25 @@ func saves(percent, before, after int64) bool { return 100*(before-after) >= per
 
 // tryEncoding encodes all rows with a dictionary. It returns nil if moving pages is about as good. A column of
 // unique values is recognized by its first rows, before any page is compressed.
-func tryEncoding(desc parquet.ColumnDescriptor, inputs []Input, hints *Hints, o Options) (*Output, error) {
+func tryEncoding(desc parquet.ColumnDescriptor, inputs []Input, decisions *Decisions, o Options) (*Output, error) {
 	if desc.Type == parquet.Boolean || o.DictionaryBytes == 0 {
 		return nil, nil
 	}
-	if _, hasFailed := hints.failedTrial.get(); hasFailed {
+	if _, hasFailed := decisions.failedTrial.get(); hasFailed {
 		return nil, nil
 	}
 
 	plan := withoutMoves(inputs)
 	plan.isTrial = true
 	limit := limitOfInputs(inputs, o)
-	out, err := plan.execute(desc, inputs, &Hints{}, o, limit)
+	out, err := plan.execute(desc, inputs, &Decisions{}, o, limit)
 	switch {
 	case errors.Is(err, parquet.ErrCorrupt):
 		return nil, err
 	case err == nil && saves(minSavedPercent, limit.compressed, out.Size):
 		return out, nil
 	default: // Even pages that are too large to encode can be moved.
-		hints.failedTrial.set(true)
+		decisions.failedTrial.set(true)
 		return nil, nil
 	}
 }

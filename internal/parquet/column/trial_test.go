@@ -42,7 +42,7 @@ func TestBuild_ImprovesPlainPages(t *testing.T) {
 
 			o.Codec = parquet.Zstd
 			o.DictionaryBytes = c.dictionaryBytes
-			out, err := Build(desc, inputs, &Hints{}, o)
+			out, err := Build(desc, inputs, &Decisions{}, o)
 			require.NoError(t, err)
 			assert.Equal(t, c.moved, out.Counts.Moved)
 			assert.Equal(t, c.hasDictionary, out.DictionarySize > 0)

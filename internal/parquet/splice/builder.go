@@ -89,19 +89,19 @@ func (o *Options) bloomBytes(c schema.Column, chunk *column.Output) int64 {
 // Builder builds the row groups of outputs with one schema. It is not safe for concurrent use, but a Writer accepts
 // the row groups of any Builder with the same schema and options.
 type Builder struct {
-	schema    *schema.Schema
-	columns   []schema.Column
-	opts      Options
-	hints     []column.Hints // by column
-	hintRows  int64          // of the row group with which the hints began
-	scheduler *columnScheduler
-	emptySize int64
+	schema       *schema.Schema
+	columns      []schema.Column
+	opts         Options
+	decisions    []column.Decisions // by column
+	decisionRows int64              // of the row group with which the decisions began
+	scheduler    *columnScheduler
+	emptySize    int64
 }
 
 // NewBuilder returns a Builder for outputs with the schema s.
 func NewBuilder(s *schema.Schema, o Options) *Builder {
 	columns := s.Columns()
-	b := &Builder{schema: s, columns: columns, opts: o, hints: make([]column.Hints, len(columns)), scheduler: newColumnScheduler(columns, &o, fineRanges)}
+	b := &Builder{schema: s, columns: columns, opts: o, decisions: make([]column.Decisions, len(columns)), scheduler: newColumnScheduler(columns, &o, fineRanges)}
 	footer := b.emptyFooter()
 	b.emptySize = int64(len(footer.Append(nil)) + tailBytes)
 	return b
@@ -157,13 +157,13 @@ func (b *Builder) buildChunk(i int, inputs *inputs) (*column.Output, error) {
 	}
 	o := b.opts.columnOptions(b.columns[i])
 	o.MayExpand = len(inputs.rowGroups) == 1
-	return column.Build(b.columns[i].Descriptor, parts, &b.hints[i], o)
+	return column.Build(b.columns[i].Descriptor, parts, &b.decisions[i], o)
 }
 
 // Encode builds one row group from the given number of rows, which have a vector for each column.
 func (b *Builder) Encode(ctx context.Context, rows int64, vectors []*column.Vector) (*Built, error) {
 	built, err := b.build(ctx, rows, func(i int) (*column.Output, error) {
-		return column.Encode(vectors[i], &b.hints[i], b.opts.columnOptions(b.columns[i]))
+		return column.Encode(vectors[i], &b.decisions[i], b.opts.columnOptions(b.columns[i]))
 	})
 	if err == nil {
 		built.sorting = b.opts.SortingColumns
@@ -174,9 +174,9 @@ func (b *Builder) Encode(ctx context.Context, rows int64, vectors []*column.Vect
 // build builds the chunks of a row group concurrently.
 func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column int) (*column.Output, error)) (*Built, error) {
 	// Values that are unique among a few rows may repeat among many.
-	if rows > 2*b.hintRows {
-		clear(b.hints)
-		b.hintRows = rows
+	if rows > 2*b.decisionRows {
+		clear(b.decisions)
+		b.decisionRows = rows
 	}
 
 	built := &Built{Rows: rows, chunks: make([]*column.Output, len(b.columns))}

@@ -64,8 +64,8 @@ func (b *Builder) joinChunks(i int, fragments []Fragment) (*column.Output, error
 		converted += chunk.converted
 	}
 
-	// The builder's hints come from fragments, which may have too few rows for a dictionary.
-	out, err := column.Build(desc, inputs, &column.Hints{}, o)
+	// The builder's decisions come from fragments, which may have too few rows for a dictionary.
+	out, err := column.Build(desc, inputs, &column.Decisions{}, o)
 	if err == nil {
 		out.Counts.ChunksConverted = converted
 	}

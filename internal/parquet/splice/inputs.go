@@ -122,7 +122,7 @@ func (in *inputs) convertVariant(rg RowGroup, origin schema.Origin) ([][]column.
 		}
 
 		for i, vector := range to.Vectors {
-			chunk, err := column.Encode(vector, &column.Hints{}, in.opts.columnOptions(columns[i]))
+			chunk, err := column.Encode(vector, &column.Decisions{}, in.opts.columnOptions(columns[i]))
 			if err != nil {
 				return nil, err
 			}

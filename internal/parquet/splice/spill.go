@@ -66,7 +66,7 @@ func newSpillFile(file rowsort.File, columns []schema.Column, o Options) *spillF
 func (f *spillFile) writeRun(ctx context.Context, from *sortBuffer, rows []uint32, blockBytes int64, writers int) error {
 	f.runs++
 	return parallel.ForEach(ctx, writers, parallel.Divide(len(rows), writers), func(ctx context.Context, _ int, r parallel.Range) error {
-		w := blockWriter{file: f, scheduler: f.scheduler.clone(), hints: make([]column.Hints, len(from.vectors))}
+		w := blockWriter{file: f, scheduler: f.scheduler.clone(), decisions: make([]column.Decisions, len(from.vectors))}
 		batch := from.newBatch()
 		for rest := rows[r.From:r.To]; len(rest) > 0; rest = rest[batch.Rows():] {
 			next := from.leadingKeys(from.leadingRows(rest, batch.rowBytes, blockBytes), blockBytes)
@@ -91,7 +91,7 @@ func (f *spillFile) writeRun(ctx context.Context, from *sortBuffer, rows []uint3
 type blockWriter struct {
 	file      *spillFile
 	scheduler *columnScheduler
-	hints     []column.Hints
+	decisions []column.Decisions
 	buffer    []byte
 }
 
@@ -100,7 +100,7 @@ func (w *blockWriter) write(ctx context.Context, b *block, batch *Batch) error {
 	segments := make([]column.Segment, len(w.scheduler.ranges))
 	sizes := make([]int64, len(segments))
 	if err := w.scheduler.runRanges(ctx, func(r columnRange) (err error) {
-		segments[r.number], sizes[r.number], err = column.NewSegment(batch.Columns[r.from:r.to], w.hints[r.from:r.to], w.file.opts)
+		segments[r.number], sizes[r.number], err = column.NewSegment(batch.Columns[r.from:r.to], w.decisions[r.from:r.to], w.file.opts)
 		return err
 	}); err != nil {
 		return err

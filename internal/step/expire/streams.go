@@ -35,8 +35,8 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 
 	required, writers := branches.Required(expiring, o.StreamMaxAge, now)
 	if named && len(writers) > 0 {
-		hint := streams.ReleaseHint(writers, true)
-		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the snapshots; %s: %w", writers[0], writers[0].Snapshots, hint, outcome.ErrSkipped)
+		advice := streams.ReleaseAdvice(writers, true)
+		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the snapshots; %s: %w", writers[0], writers[0].Snapshots, advice, outcome.ErrSkipped)
 	}
 	plan.streams = writers
 	maps.DeleteFunc(required, func(id int64, _ bool) bool { return !expiring[id] })

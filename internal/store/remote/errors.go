@@ -11,9 +11,9 @@ import (
 	"compactor/internal/store"
 )
 
-const hintCredentials = "check the store's access key, secret key and token"
+const credentialsAdvice = "check the store's access key, secret key and token"
 
-// TranslateError maps a Client's error to an io/fs error and adds a hint where possible. A missing
+// TranslateError maps a Client's error to an io/fs error and adds advice where possible. A missing
 // bucket is not fs.ErrNotExist: it indicates a misconfiguration and implies nothing about any file.
 func TranslateError(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -24,7 +24,7 @@ func TranslateError(err error) error {
 		return store.ErrNoAWSCredentials
 	}
 	if store.IsCertificateError(err) {
-		return &store.Error{Err: err, StoreWide: true, Advice: store.CertificateHint(err)}
+		return &store.Error{Err: err, StoreWide: true, Advice: store.CertificateAdvice(err)}
 	}
 	if signErr, ok := errors.AsType[*store.SignError](err); ok {
 		if signErr.Temporary() {
@@ -44,9 +44,9 @@ func TranslateError(err error) error {
 	case "NoSuchBucket", "ContainerNotFound":
 		return &store.Error{Err: err, StoreWide: true, Advice: "check the bucket's name and the endpoint"}
 	case "AccessDenied", "Forbidden", "AllAccessDisabled":
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.DeniedAdvice}
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "AuthenticationFailed":
-		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: hintCredentials}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: credentialsAdvice}
 	case "PermanentRedirect", "MovedPermanently", "TemporaryRedirect", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException":
 		return &store.Error{Err: err, StoreWide: true, Advice: "check the store's region and endpoint"}
 	case "BadDigest", "InvalidDigest", "XAmzContentSHA256Mismatch", "XAmzContentChecksumMismatch", "Md5Mismatch":
@@ -59,9 +59,9 @@ func TranslateError(err error) error {
 	case http.StatusInsufficientStorage:
 		return &store.Error{Kind: store.ErrFull, Err: err}
 	case http.StatusUnauthorized: // Google Cloud Storage returns this for an expired token.
-		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: hintCredentials}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, StoreWide: true, Advice: credentialsAdvice}
 	case http.StatusForbidden:
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.DeniedAdvice}
 	}
 
 	if store.CannotConnect(err) {
@@ -74,7 +74,7 @@ func TranslateError(err error) error {
 func TranslateListError(err error) error {
 	rejected, ok := errors.AsType[*store.SignError](err)
 	if ok && (rejected.Status == http.StatusBadRequest || rejected.Status == http.StatusForbidden) {
-		return &store.Error{Kind: store.ErrListNotSigned, Err: rejected, Advice: store.HintListNotSigned}
+		return &store.Error{Kind: store.ErrListNotSigned, Err: rejected, Advice: store.ListNotSignedAdvice}
 	}
 	if status := store.HTTPStatus(err); status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented {
 		return fmt.Errorf("%w (HTTP status %d)", store.ErrListUnsupported, status)

@@ -105,7 +105,7 @@ func isUnsupportedOperation(err error) bool {
 func batchEntryError(e types.Error) error {
 	err := errors.New(aws.ToString(e.Code) + ": " + aws.ToString(e.Message))
 	if aws.ToString(e.Code) == "AccessDenied" {
-		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.HintDenied}
+		return &store.Error{Kind: fs.ErrPermission, Err: err, Advice: store.DeniedAdvice}
 	}
 	return err
 }

@@ -49,7 +49,7 @@ type CacheOptions struct {
 // concurrent use.
 //
 // It knows the order in which files will be read. Opening a file starts the download of the files that
-// follow it, as an operating system does with the blocks of a file. The order is only a hint: readers may
+// follow it, as an operating system does with the blocks of a file. The order is only a prediction: readers may
 // skip files or make several passes, and they never wait for space in the cache. Local files are left to
 // the operating system's cache.
 type Cache struct {

@@ -64,7 +64,7 @@ var ownershipGuards = []guard{
 	{
 		name:        "a table that readers find through a version hint is not maintained",
 		file:        "internal/catalog/ownership/versionhint.go",
-		snippet:     "if hinted == nil {",
+		snippet:     "if target == nil {",
 		replacement: "if true {",
 		test:        "TestOwnership_VersionHint",
 	},

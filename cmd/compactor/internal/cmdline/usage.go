@@ -39,7 +39,7 @@ func OnUsageError(c *cli.Context, err error, _ bool) error {
 	// The value is quoted, so it contains no literal line breaks.
 	badValue := regexp.MustCompile(`^invalid (?:boolean )?value ("(?:[^"\\]|\\.)*") for (?:flag )?-+([^:]+):`)
 	if match := badValue.FindStringSubmatch(message); match != nil {
-		return errorf("%s %s: %s", dashedName(match[2]), match[1], valueHint(match[2], flags))
+		return errorf("%s %s: %s", dashedName(match[2]), match[1], valueAdvice(match[2], flags))
 	}
 	return errorf("%s", message)
 }
@@ -80,11 +80,11 @@ func UnknownCommandError(parent, word string, cmds []*cli.Command) error {
 		names = append(names, c.Names()...)
 	}
 
-	hint := ""
+	advice := ""
 	if n := tablename.Nearest(word, names); n != "" {
-		hint = fmt.Sprintf(" (did you mean %s?)", n)
+		advice = fmt.Sprintf(" (did you mean %s?)", n)
 	}
-	return outcome.Usagef("unknown command %q%s; see %s --help", word, hint, parent)
+	return outcome.Usagef("unknown command %q%s; see %s --help", word, advice, parent)
 }
 
 // EmptyFlagError returns the usage error for a flag with an empty value.
@@ -92,8 +92,8 @@ func EmptyFlagError(name string) error {
 	return outcome.Usagef("--%s has an empty value; omit the flag to use the default", name)
 }
 
-// valueHint describes the values that the named flag accepts.
-func valueHint(name string, flags []cli.Flag) string {
+// valueAdvice describes the values that the named flag accepts.
+func valueAdvice(name string, flags []cli.Flag) string {
 	for _, f := range flags {
 		if !slices.Contains(f.Names(), name) {
 			continue

@@ -42,9 +42,9 @@ func (d *doctor) failPostgres(component, name string, err error) {
 	var setup *claim.SetupError
 	switch {
 	case errors.As(err, &setup):
-		withoutHint := *setup
-		withoutHint.Hint = ""
-		d.add(component, name, Error, withoutHint.Error(), setup.Hint)
+		withoutAdvice := *setup
+		withoutAdvice.Advice = ""
+		d.add(component, name, Error, withoutAdvice.Error(), setup.Advice)
 	case errors.Is(err, outcome.ErrUsage):
 		d.add(component, name, Error, err.Error(), "check the claim settings and the grants of the PostgreSQL role")
 	default:

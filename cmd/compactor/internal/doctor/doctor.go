@@ -107,10 +107,10 @@ func (d *doctor) add(component, name string, v Verdict, message, remedy string) 
 	d.rep.Checks = append(d.rep.Checks, Check{Component: component, Name: name, Verdict: v, Message: message, Remedy: remedy})
 }
 
-// hintedError is an error that suggests a remedy.
-type hintedError interface {
+// remediableError is an error that suggests a remedy.
+type remediableError interface {
 	error
-	Hint() string
+	Remedy() string
 	Unreachable() bool
 }
 
@@ -118,18 +118,18 @@ type hintedError interface {
 func (d *doctor) fail(component, name string, err error, remedy string) {
 	v := Failed
 	message := err.Error()
-	var hint hintedError
+	var remediable remediableError
 	switch {
 	case errors.Is(err, outcome.ErrUsage):
 		v = Error
-	case errors.As(err, &hint) && hint.Hint() != "":
-		if !hint.Unreachable() {
+	case errors.As(err, &remediable) && remediable.Remedy() != "":
+		if !remediable.Unreachable() {
 			v = Error
 		}
-		// The hint is more specific, except that the caller knows which storage permission is missing.
-		if storageErr, ok := errors.AsType[*store.Error](hint); !ok || !store.IsDenied(storageErr) {
-			message = strings.Replace(message, "; "+hint.Hint(), "", 1)
-			remedy = hint.Hint()
+		// The remedy is more specific, except that the caller knows which storage permission is missing.
+		if storageErr, ok := errors.AsType[*store.Error](remediable); !ok || !store.IsDenied(storageErr) {
+			message = strings.Replace(message, "; "+remediable.Remedy(), "", 1)
+			remedy = remediable.Remedy()
 		}
 	case errors.Is(err, errNoResponse), errors.Is(err, context.DeadlineExceeded):
 		remedy = fmt.Sprintf("timed out after %s: check that the server is running and reachable, or raise --timeout", d.opts.Timeout)

@@ -121,7 +121,7 @@ func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, obje
 			return
 		}
 		if errors.Is(err, store.ErrListNotSigned) {
-			d.add(componentStore, name, Warning, "the catalog does not sign list requests for "+prefix+": every step works except orphans", store.HintListNotSigned)
+			d.add(componentStore, name, Warning, "the catalog does not sign list requests for "+prefix+": every step works except orphans", store.ListNotSignedAdvice)
 			return
 		}
 		if err != nil {

@@ -26,8 +26,8 @@ func (s *Session) OpenClaim(ctx context.Context, grace time.Duration) error {
 
 	if conflict := s.Config.AdvisoryConflict(); conflict != "" && claimer.Mode() == claim.ModeAdvisory {
 		return &claim.SetupError{
-			What: conflict + ", but neither ColdFront nor the bakery is installed in the claim database",
-			Hint: "connect to the database that the other writers use, or set claim.mode to advisory",
+			What:   conflict + ", but neither ColdFront nor the bakery is installed in the claim database",
+			Advice: "connect to the database that the other writers use, or set claim.mode to advisory",
 		}
 	}
 	if claimer.Mode() != claim.ModeNone {
@@ -59,7 +59,7 @@ func (s *Session) ClaimConfig(grace time.Duration) claim.Config {
 	}
 }
 
-// explainAmbientClaim adds a hint to err if a variable such as PGHOST selected the claim database.
+// explainAmbientClaim adds advice to err if a variable such as PGHOST selected the claim database.
 func (s *Session) explainAmbientClaim(err error) error {
 	variable := s.Config.AmbientClaimVariable()
 	if variable == "" {
