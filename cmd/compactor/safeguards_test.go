@@ -60,7 +60,7 @@ func (f *scheduledTable) requireMaintained() {
 	f.T.Helper()
 	rows := tabletest.Rows(f.T, f.Load())
 	orphan := f.write("data/stray.parquet")
-	require.NoError(f.T, os.RemoveAll(f.dir()+"/_compactor/hint.json")) // It may postpone the search.
+	require.NoError(f.T, os.RemoveAll(f.dir()+"/_compactor/hint.json")) // It may let the run skip the search.
 	output := f.run(0, "run ns.events")
 	require.NoFileExists(f.T, orphan, output)
 	require.Len(f.T, f.Load().Metadata().Snapshots(), 1, output)

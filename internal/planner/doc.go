@@ -5,6 +5,6 @@
 // the merging of delete files, and [NewConversion] the conversion of equality deletes. [MinMemory] returns
 // the memory that a group needs.
 //
-// The evaluator judges single files, the backlog weighs shared deletes, pickTier postpones
+// The evaluator judges single files, the backlog weighs shared deletes, pickTier holds back
 // expensive merges, the overlapSelector picks files of sorted tables, and the grouper combines their results.
 package planner

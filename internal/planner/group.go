@@ -47,11 +47,11 @@ type Group struct {
 	// Sorting is the order of the rows in the outputs.
 	Sorting sortorder.Sorting
 
-	key       string    // partition key; empty with oldSpec
-	oldSpec   bool      // the rows move from a previous spec to the current spec
-	keepsSpec bool      // the rows stay in a previous spec
-	settles   bool      // the partition is quiet, so any two files are worth merging
-	postponed Postponed // the partition's small files that were left out
+	key       string   // partition key; empty with oldSpec
+	oldSpec   bool     // the rows move from a previous spec to the current spec
+	keepsSpec bool     // the rows stay in a previous spec
+	settles   bool     // the partition is quiet, so any two files are worth merging
+	heldBack  HeldBack // the partition's small files that were left out
 	options   *Options
 	marks     map[string]mark // by path; has at least the elements of Files
 

@@ -64,7 +64,7 @@ func (r *grouper) run() error {
 
 	mostCandidates := 0
 	for _, all := range partitions {
-		mostCandidates = max(mostCandidates, len(all.Files)+all.postponed.Files)
+		mostCandidates = max(mostCandidates, len(all.Files)+all.heldBack.Files)
 		runs, memoryBound := all.packPartition()
 		before := len(p.Groups)
 		for _, files := range runs {
@@ -171,7 +171,7 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	// the files in order.
 	partitions := sync.OnceValue(p.Snapshot.ByPartition)
 	for _, g := range slices.Clone(out) {
-		p.Postponed.Add(g.pickTier(p.files.addedAt))
+		p.HeldBack.Add(g.pickTier(p.files.addedAt))
 
 		var separate *Group
 		if len(g.Sorting.Keys) > 0 {
@@ -191,13 +191,13 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	for _, g := range out {
 		g.sortFiles(p.files.compareCommits)
 	}
-	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.postponed.Files == 0 }), nil
+	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.heldBack.Files == 0 }), nil
 }
 
 // isActive reports whether g's partition was written to too recently to be compacted.
 func (r *grouper) isActive(g *Group) bool {
 	var entries []*snapshot.Entry
-	small := g.postponed.Files
+	small := g.heldBack.Files
 	for _, f := range g.Files {
 		entries = append(entries, f.Entry)
 		small += boolToInt(g.markOf(f).small)

@@ -30,8 +30,8 @@ type Plan struct {
 	Skipped []Skip
 	// Reason explains why Groups is empty. It has no meaning if there are groups.
 	Reason string
-	// Postponed counts the small files that are left alone to save work. Refresh does not set it.
-	Postponed Postponed
+	// HeldBack counts the small files that are left alone to save work. Refresh does not set it.
+	HeldBack HeldBack
 	// Notes explain why files stay in a previous partition spec, or are rewritten with few deletes. Refresh does not set them.
 	Notes []string
 	// Unused lists delete files that apply to no data file. The next commit removes them.

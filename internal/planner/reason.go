@@ -47,7 +47,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	case active > 0:
 		return fmt.Sprintf("skipped %s written to in the last %s (compact --min-partition-idle); a write counts as no older than the oldest snapshot",
 			textfmt.Count(active, "active partition"), o.MinPartitionIdle)
-	case p.Postponed.Files > 0:
+	case p.HeldBack.Files > 0:
 		reason = fmt.Sprintf("no partition has %d or more small files of similar size (compact --min-input-files or --rewrite-all)", minFiles)
 	case mostCandidates == 0 && o.Where != "":
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)

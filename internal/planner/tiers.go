@@ -28,10 +28,10 @@ const (
 //
 // Merging all small files in every run would rewrite the previous output for the sake of a few new rows. Files
 // are therefore merged with files of a similar size, their tier, and a larger file waits for the others to catch up.
-func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
+func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 	// These files are not rewritten because of their size, so waiting would save nothing.
 	if g.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
-		return Postponed{}
+		return HeldBack{}
 	}
 	_, worthwhile := g.WithFiles(g.Files)
 
@@ -58,7 +58,7 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 		g.settles = isNeglected || (!isSettled(largest) && !isTrickle)
 	}
 	if isNeglected || g.settles {
-		return Postponed{}
+		return HeldBack{}
 	}
 
 	// Every other partition is split by size. Deleted rows do not count, because they are not written again.
@@ -77,16 +77,16 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) Postponed {
 		if liveBytes(f) <= required {
 			merge = append(merge, f)
 		} else {
-			g.postponed.Add(Postponed{Files: 1, Bytes: f.Data.FileSizeBytes()})
+			g.heldBack.Add(HeldBack{Files: 1, Bytes: f.Data.FileSizeBytes()})
 		}
 	}
 	g.Files = merge
 
 	// If even all candidates are too few for a rewrite, the tiers are not what keeps them waiting.
 	if !worthwhile {
-		return Postponed{}
+		return HeldBack{}
 	}
-	return g.postponed
+	return g.heldBack
 }
 
 // SplitByTier divides items into those that are worth merging and those that are too large for it, and keeps
@@ -178,14 +178,14 @@ func isOutput(e *snapshot.Entry) bool {
 	return strings.HasSuffix(e.Path(), MergedSuffix) || isSettled(e)
 }
 
-// Postponed counts the small files that a plan leaves alone to save work.
-type Postponed struct {
+// HeldBack counts the small files that a plan leaves alone to save work.
+type HeldBack struct {
 	Files int   `json:"files"`
 	Bytes int64 `json:"bytes"`
 }
 
 // Add adds the counts of o.
-func (p *Postponed) Add(o Postponed) {
+func (p *HeldBack) Add(o HeldBack) {
 	p.Files += o.Files
 	p.Bytes += o.Bytes
 }

@@ -35,12 +35,12 @@ func newReplayWithLargeFile(t *testing.T, files int) *replay {
 	return r
 }
 
-func TestTiers_PostponeLargeFile(t *testing.T) {
+func TestTiers_HoldBackLargeFile(t *testing.T) {
 	r := newReplayWithLargeFile(t, 5)
 	_, p := r.plan()
 	require.Len(t, p.Groups, 1)
 	assert.Len(t, p.Groups[0].Files, 5)
-	assert.Equal(t, Postponed{Files: 1, Bytes: 200 * mib}, p.Postponed)
+	assert.Equal(t, HeldBack{Files: 1, Bytes: 200 * mib}, p.HeldBack)
 
 	_, p = newReplayWithLargeFile(t, 4).plan()
 	assert.Empty(t, p.Groups)

@@ -22,14 +22,14 @@ func compactReason(s result.Step, err error) string {
 
 	switch s.Code {
 	case result.NothingToCompact:
-		return s.Detail + postponedClause(s)
+		return s.Detail + heldBackClause(s)
 	case result.AllFilesSkipped:
 		return s.Skipped[0].String()
 	case result.CompactionPlanned:
 		return "would rewrite " + textfmt.Count(s.Plan.Total.Files, "data file") + sizeClause(s.Plan.Total.Bytes) + outputsClause(s.Plan.Total) +
 			countClause(" and convert %s"+vectorsClause(s), s.Plan.EqualityFiles, "equality delete file") +
 			countClause(" and merge or remove %s", s.Plan.DeleteFiles, "delete file") +
-			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + postponedClause(s)
+			countClause(" and repair %s", s.Plan.Malformed, "malformed manifest") + heldBackClause(s)
 	case result.Compacted:
 		return compactedReason(s, missing, err)
 	case result.AlreadyCompacted:
@@ -57,7 +57,7 @@ func compactedReason(s result.Step, missing string, err error) string {
 		reason = textfmt.Count(commits, "commit")
 	}
 
-	reason += effectClauses(s) + roundLimitClause(s) + missing + postponedClause(s)
+	reason += effectClauses(s) + roundLimitClause(s) + missing + heldBackClause(s)
 	if unfinished := len(s.Failed) + len(s.Skipped); unfinished > 0 {
 		reason += fmt.Sprintf("; %d skipped or failed", unfinished)
 	}
@@ -103,8 +103,8 @@ func conversionAdvice(s result.Step) string {
 		textfmt.Count(s.EqualityPerQuery, "equality delete file"), textfmt.Count(s.KeysPerQuery, "key"))
 }
 
-func postponedClause(s result.Step) string {
-	return countClause("; %s ("+textfmt.Bytes(s.Postponed.Bytes)+") will be merged later, once the smaller files have grown", s.Postponed.Files, "small file")
+func heldBackClause(s result.Step) string {
+	return countClause("; %s ("+textfmt.Bytes(s.HeldBack.Bytes)+") will be merged later, once the smaller files have grown", s.HeldBack.Files, "small file")
 }
 
 func roundLimitClause(s result.Step) string {

@@ -47,7 +47,7 @@ type Step struct {
 	FilesLeft         int                `json:"files_left"` // input files of the groups that are left, and files that were not planned
 	BytesLeft         int64              `json:"bytes_left"`
 	SmallFilesLeft    *int               `json:"small_files_left,omitempty"`  // live data files below the minimum size after a compaction
-	Postponed         planner.Postponed  `json:"postponed,omitzero"`          // small files that are left alone to save work
+	HeldBack          planner.HeldBack   `json:"postponed,omitzero"`          // small files that are left alone to save work
 	ReclaimableBytes  int64              `json:"reclaimable_bytes,omitempty"` // an estimate of what a disabled step would free
 	Notes             []string           `json:"notes,omitempty"`             // decisions that the operator may not expect
 	Skipped           []planner.Skip     `json:"skipped,omitempty"`

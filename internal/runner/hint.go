@@ -25,18 +25,18 @@ import (
 )
 
 // A table's hint tells a scheduled run what earlier runs have examined. It is untrusted and optional: it can only
-// postpone work, for at most maxPostponement, or report a wait early. docs/adr/0035-a-hint-postpones-work.md has the design.
+// let runs skip work, for at most maxHintAge, or report a wait early. docs/adr/0035-a-hint-postpones-work.md has the design.
 
 const (
-	// maxPostponement is less than a day, so that every run of a nightly job does all of its work.
-	maxPostponement = 20 * time.Hour
+	// maxHintAge is less than a day, so that every run of a nightly job does all of its work.
+	maxHintAge = 20 * time.Hour
 	// maxClockSkew is how far in the future an earlier run may seem to be.
 	maxClockSkew = 15 * time.Minute
 	// hintTimeout keeps an unresponsive record from delaying the work that it should save.
 	hintTimeout = 10 * time.Second
 )
 
-// Recurring is an Operation that the table's hint can postpone in a scheduled run.
+// Recurring is an Operation that a scheduled run can skip if the table's hint shows that nothing is due.
 type Recurring interface {
 	Recurrence(t Target) Recurrence
 }
@@ -146,7 +146,7 @@ func (t Target) loadHint(ctx context.Context) {
 		s.Since = s.Since.Add(-lead)
 		s.RanAt = s.RanAt.Add(-lead)
 		h.Steps[name] = s
-		if age := time.Since(s.Since); age >= maxPostponement || age < -maxClockSkew {
+		if age := time.Since(s.Since); age >= maxHintAge || age < -maxClockSkew {
 			delete(h.Steps, name)
 		}
 	}
@@ -181,8 +181,8 @@ func (t Target) recurrence(op Operation) (_ Recurrence, usesHint bool) {
 	return recurring.Recurrence(t), true
 }
 
-// postponed returns the result of a step that need not run, and whether that is the case.
-func (t Target) postponed(ctx context.Context, op Operation) (rep result.Step, isPostponed bool) {
+// resultFromHint returns the result of a step that need not run, and whether that is the case.
+func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.Step, canSkip bool) {
 	recurrence, usesHint := t.recurrence(op)
 	if !usesHint {
 		return rep, false
@@ -195,16 +195,16 @@ func (t Target) postponed(ctx context.Context, op Operation) (rep result.Step, i
 		delete(t.hint.Steps, op.Traits().Name)
 		return rep, false
 	case recurrence.Interval > 0:
-		next := last.Since.Add(min(recurrence.Interval, maxPostponement))
+		next := last.Since.Add(min(recurrence.Interval, maxHintAge))
 		rep = result.Step{Code: result.SearchNotDue, Orphans: &result.Orphans{Roots: []string{}, DryRun: t.DryRun, NextSearch: next}}
 		rep.Notes = last.Result.step().Notes
-		isPostponed = time.Now().Before(next)
+		canSkip = time.Now().Before(next)
 	case last.Version == versionDigest(t.Table):
 		rep = last.Result.step()
 		rep.UnchangedSince = last.RanAt
-		isPostponed = recurrence.HasAged == nil || !recurrence.HasAged(last.RanAt)
+		canSkip = recurrence.HasAged == nil || !recurrence.HasAged(last.RanAt)
 	}
-	if !isPostponed {
+	if !canSkip {
 		return result.Step{}, false
 	}
 

@@ -59,7 +59,7 @@ func TestHint_UnchangedTableCostsTwoRequests(t *testing.T) {
 	require.NoFileExists(t, orphan, "an explicit step ignores the hint")
 }
 
-func TestHint_EndsThePostponement(t *testing.T) {
+func TestHint_Expires(t *testing.T) {
 	t.Parallel()
 	h := newIdleTable(t, steptest.Options{})
 	for name, change := range map[string]func(){
@@ -87,7 +87,7 @@ func TestHint_EndsThePostponement(t *testing.T) {
 	}
 }
 
-func TestHint_TimedWorkIsNotPostponed(t *testing.T) {
+func TestHint_TimedWorkIsNotSkipped(t *testing.T) {
 	t.Parallel()
 	h := newIdleTable(t, steptest.Options{})
 	h.Settings["defaults.expire.older_than"] = "1h"

@@ -138,7 +138,7 @@ func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_
 	if rep, disabled := t.Disabled(op); disabled {
 		return rep, true
 	}
-	if rep, isPostponed := t.postponed(ctx, op); isPostponed {
+	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, true
 	}
 	if t.IsScheduled() { // Other commands write nothing to an idle table.

@@ -86,7 +86,7 @@ func (t Target) viewFor(op Operation) *table.Table {
 
 // runStep runs and logs a step, unless it depends on an invalid table property.
 func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) {
-	if rep, isPostponed := t.postponed(ctx, op); isPostponed {
+	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, nil
 	}
 	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+op.Traits().Name, "planning")

@@ -7,21 +7,21 @@ import (
 )
 
 // storedResult is the part of a step's result that describes the table. The hint stores it, so that reports and
-// metrics keep their values while the step is postponed.
+// metrics keep their values while the hint lets runs skip the step.
 type storedResult struct {
-	Reason        string            `json:"reason"`
-	Notes         []string          `json:"notes,omitempty"`
-	Size          result.TableSize  `json:"size,omitzero"`
-	SmallFiles    *int              `json:"small_files,omitempty"`
-	Postponed     planner.Postponed `json:"postponed,omitzero"`
-	EqualityFiles int               `json:"equality_files,omitempty"`
-	EqualityKeys  int64             `json:"equality_keys,omitempty"`
-	Snapshots     *int              `json:"snapshots,omitempty"`
+	Reason        string           `json:"reason"`
+	Notes         []string         `json:"notes,omitempty"`
+	Size          result.TableSize `json:"size,omitzero"`
+	SmallFiles    *int             `json:"small_files,omitempty"`
+	HeldBack      planner.HeldBack `json:"postponed,omitzero"`
+	EqualityFiles int              `json:"equality_files,omitempty"`
+	EqualityKeys  int64            `json:"equality_keys,omitempty"`
+	Snapshots     *int             `json:"snapshots,omitempty"`
 }
 
 func newStoredResult(s result.Step) storedResult {
 	r := storedResult{
-		Reason: s.Reason, Notes: s.Notes, Size: s.Before, SmallFiles: s.SmallFilesLeft, Postponed: s.Postponed,
+		Reason: s.Reason, Notes: s.Notes, Size: s.Before, SmallFiles: s.SmallFilesLeft, HeldBack: s.HeldBack,
 		EqualityFiles: s.EqualityFiles, EqualityKeys: s.EqualityKeys,
 	}
 	if s.Expire != nil {
@@ -34,7 +34,7 @@ func newStoredResult(s result.Step) storedResult {
 func (r storedResult) step() result.Step {
 	s := result.Step{
 		Code: result.TableUnchanged, Detail: tablename.EscapeAndJoinLines(r.Reason),
-		Before: r.Size, SmallFilesLeft: r.SmallFiles, Postponed: r.Postponed, EqualityFiles: r.EqualityFiles, EqualityKeys: r.EqualityKeys,
+		Before: r.Size, SmallFilesLeft: r.SmallFiles, HeldBack: r.HeldBack, EqualityFiles: r.EqualityFiles, EqualityKeys: r.EqualityKeys,
 	}
 	for _, note := range r.Notes {
 		s.Notes = append(s.Notes, tablename.EscapeAndJoinLines(note))

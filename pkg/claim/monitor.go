@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// monitorDelay postpones monitoring, so that most waits finish without a second connection.
+// monitorDelay is how long a wait lasts before monitoring starts, so that most waits finish without a second connection.
 const monitorDelay = 200 * time.Millisecond
 
 // finalPollTimeout bounds the holder lookup for a wait that timed out before monitorDelay.

@@ -14,7 +14,7 @@ import (
 
 // ModificationTimes returns when files were written according to the object store, by path. It makes one request per file.
 //
-// A file whose time is unavailable gets the zero time, and so counts as young. That can only postpone a rewrite, so it is
+// A file whose time is unavailable gets the zero time, and so counts as young. That can only delay a rewrite, so it is
 // no reason to fail the plan. The only errors are those of ctx and of opening the store.
 func ModificationTimes(ctx context.Context, tbl *table.Table, files []*Entry) (map[string]time.Time, error) {
 	storage, err := tableio.Open(ctx, tbl)

@@ -277,12 +277,12 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 	return err
 }
 
-// startPass begins a pass over all batches of the table. It will find the skipped and postponed files again.
+// startPass begins a pass over all batches of the table. It will find the skipped and held-back files again.
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
 	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
 	c.committer.Result.Skipped = nil
-	c.committer.Result.Postponed = planner.Postponed{}
+	c.committer.Result.HeldBack = planner.HeldBack{}
 }
 
 func (c *Compaction) closeBatches() {

@@ -28,7 +28,7 @@ type Tally struct {
 	// What the result held when the current batch was planned.
 	earlierGroups, earlierCommits int
 	earlierSkipped                []planner.Skip
-	earlierPostponed              planner.Postponed
+	earlierHeldBack               planner.HeldBack
 
 	overlap *sortorder.Overlap
 	failure error                      // of the first group that failed
@@ -78,7 +78,7 @@ func (t *Tally) startBatch() {
 	t.earlierGroups = t.rep.Groups
 	t.earlierCommits = t.Commits()
 	t.earlierSkipped = t.rep.Skipped
-	t.earlierPostponed = t.rep.Postponed
+	t.earlierHeldBack = t.rep.HeldBack
 }
 
 func (t *Tally) hasCommittedBatch() bool { return t.Commits() > t.earlierCommits }
@@ -93,8 +93,8 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 		rep.ManifestsSkipped = plan.Snapshot.CountUnread()
 	}
 	rep.Skipped = slices.Concat(t.earlierSkipped, plan.Skipped, skipped)
-	rep.Postponed = t.earlierPostponed
-	rep.Postponed.Add(plan.Postponed)
+	rep.HeldBack = t.earlierHeldBack
+	rep.HeldBack.Add(plan.HeldBack)
 	rep.Notes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(rep.Notes, plan.Notes, plan.OrderNotes()))))
 	if t.earlierGroups == 0 || len(rep.SortNotes) == 0 {
 		rep.SortNotes = sortNotes

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// slackDays is how late compactor may be. It can postpone expiration and the search for orphans by a day.
+// slackDays is how late compactor may be. It can delay expiration and the search for orphans by a day.
 const slackDays = 1
 
 // inspectionDays is the interval at which the result of inspect is compared with the bucket.
@@ -116,8 +116,8 @@ func (s *simulation) audit(run lakeReport, stored map[string]int64) {
 		inspection := s.operator.run("inspect", "--all", "--estimate-orphans")
 		s.requireQuiet(inspection)
 		for table, view := range views {
-			isPostponed := run.table(table.name).step("orphans").Orphans.NextSearch != "" // The model may be ahead of the policy.
-			s.auditStorage(inspection.table(table.name), view, stored, users[view.Prefix] > 1 || table.hasFailedCommit || isPostponed)
+			isSearchSkipped := run.table(table.name).step("orphans").Orphans.NextSearch != "" // The model may be ahead of the policy.
+			s.auditStorage(inspection.table(table.name), view, stored, users[view.Prefix] > 1 || table.hasFailedCommit || isSearchSkipped)
 		}
 	}
 

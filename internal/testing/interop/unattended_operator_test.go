@@ -206,7 +206,7 @@ func (s *simulation) followAdvice(table, step, limitation string) {
 	s.removeHints()
 }
 
-// removeHints keeps an extra run from postponing the work that the audit expects of the day's scheduled run.
+// removeHints keeps an extra run from delaying the work that the audit expects of the day's scheduled run.
 func (s *simulation) removeHints() {
 	for key := range listBucket(s.t, s.lake) {
 		if strings.HasSuffix(key, hintSuffix) {
