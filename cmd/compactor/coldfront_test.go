@@ -78,8 +78,8 @@ func (f *fixture) unqualifiedName() string { return f.ident[1] }
 
 // grep returns the first match of pattern in stderr, or "". ColdFront's compactor writes all its
 // output to stderr, so that is what existing scripts parse.
-func (r execution) grep(pattern string) string {
-	return regexp.MustCompile(pattern).FindString(r.stderr)
+func (e execution) grep(pattern string) string {
+	return regexp.MustCompile(pattern).FindString(e.stderr)
 }
 
 func TestColdFrontCLI_Compact(t *testing.T) {

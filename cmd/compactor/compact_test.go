@@ -152,10 +152,10 @@ type snapshotIDLog struct {
 	ids []int64
 }
 
-func (o *snapshotIDLog) add(id int64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.ids = append(o.ids, id)
+func (l *snapshotIDLog) add(id int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.ids = append(l.ids, id)
 }
 
 // snapshotHistory returns the snapshot IDs of the main branch, oldest first.

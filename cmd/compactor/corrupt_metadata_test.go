@@ -67,16 +67,16 @@ func newCorruptionFixture(t *testing.T) *corruptionFixture {
 }
 
 // storedIDs returns the IDs of the rows in all Parquet files, whether or not the table references them.
-func (d *corruptionFixture) storedIDs() (ids []int64) {
-	for _, path := range listFilesUnder(d.t, d.dir) {
+func (f *corruptionFixture) storedIDs() (ids []int64) {
+	for _, path := range listFilesUnder(f.t, f.dir) {
 		if filepath.Ext(path) != ".parquet" {
 			continue
 		}
 
 		raw, err := os.ReadFile(path)
-		require.NoError(d.t, err)
-		rows, err := pqarrow.ReadTable(d.t.Context(), bytes.NewReader(raw), nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
-		require.NoError(d.t, err)
+		require.NoError(f.t, err)
+		rows, err := pqarrow.ReadTable(f.t.Context(), bytes.NewReader(raw), nil, pqarrow.ArrowReadProperties{}, memory.DefaultAllocator)
+		require.NoError(f.t, err)
 		for _, chunk := range rows.Column(0).Data().Chunks() {
 			ids = append(ids, arrow.GetValues[int64](chunk.Data(), 1)...)
 		}
@@ -86,7 +86,7 @@ func (d *corruptionFixture) storedIDs() (ids []int64) {
 }
 
 // readRows returns the rows that a reader of the table sees. It converts a panic into an error.
-func (d *corruptionFixture) readRows() (rows []string, err error) {
+func (f *corruptionFixture) readRows() (rows []string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("reader panicked: %v", p)
@@ -94,10 +94,10 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 	}()
 
 	cat, err := registry.Open(context.Background(), catalog.Options{Catalog: catalog.Settings{
-		Type: "sql", URI: filepath.Join(d.dir, "catalog.db"), Warehouse: "file://" + d.dir + "/lake",
+		Type: "sql", URI: filepath.Join(f.dir, "catalog.db"), Warehouse: "file://" + f.dir + "/lake",
 	}})
-	require.NoError(d.t, err)
-	defer func() { require.NoError(d.t, cat.Close()) }()
+	require.NoError(f.t, err)
+	defer func() { require.NoError(f.t, cat.Close()) }()
 	tbl, err := cat.LoadTable(context.Background(), table.Identifier{"watched", "events"})
 	if err != nil || tbl.CurrentSnapshot() == nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (d *corruptionFixture) readRows() (rows []string, err error) {
 	// Read the manifests first. The scan would panic on a corrupt manifest in another goroutine,
 	// where the panic cannot be recovered.
 	reader, err := manifest.NewReader(context.Background(), tbl)
-	require.NoError(d.t, err)
+	require.NoError(f.t, err)
 	manifests, err := reader.List(*tbl.CurrentSnapshot())
 	if err == nil {
 		err = reader.All(context.Background(), manifests, func(int, iceberg.ManifestEntry) {})
@@ -158,36 +158,36 @@ func TestCorruptMetadata(t *testing.T) {
 }
 
 // checkCorruption restores the table, overwrites one file, runs every step and checks the result.
-func (d *corruptionFixture) checkCorruption(file string, corrupted []byte, desc string) {
-	t := d.t
+func (f *corruptionFixture) checkCorruption(file string, corrupted []byte, desc string) {
+	t := f.t
 	t.Helper()
-	require.NoError(t, os.RemoveAll(d.dir))
-	require.NoError(t, os.CopyFS(d.dir, os.DirFS(d.backupDir)))
-	require.NoError(t, os.WriteFile(d.dir+file, corrupted, 0o600))
-	rows, readErr := d.readRows()
+	require.NoError(t, os.RemoveAll(f.dir))
+	require.NoError(t, os.CopyFS(f.dir, os.DirFS(f.backupDir)))
+	require.NoError(t, os.WriteFile(f.dir+file, corrupted, 0o600))
+	rows, readErr := f.readRows()
 
 	var before, after runtime.MemStats
 	for _, args := range [][]string{
 		{"orphans", "--older-than", "0s", "--risk-deleting-files-in-flight"}, {"manifests"}, {"compact", "--min-input-files", "2"}, {"expire", "--older-than", "0s"},
 	} {
 		runtime.ReadMemStats(&before)
-		r := d.compactor(slices.Concat(args, []string{"--config", d.config, "-o", "json", "watched.events"})...)
+		r := f.compactor(slices.Concat(args, []string{"--config", f.config, "-o", "json", "watched.events"})...)
 		runtime.ReadMemStats(&after)
 		assert.Contains(t, []int{0, 1, 3, 6, 12}, r.code, "%s: %v: %s%s", desc, args, r.stdout, r.stderr)
 		assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(256<<20), "%s: %v", desc, args)
 	}
 
 	if readErr != nil {
-		assert.Subset(t, d.storedIDs(), d.liveIDs, "%s: %v", desc, readErr)
+		assert.Subset(t, f.storedIDs(), f.liveIDs, "%s: %v", desc, readErr)
 		return
 	}
 
-	rowsAfter, err := d.readRows()
+	rowsAfter, err := f.readRows()
 	assert.NoError(t, err, desc)
 
 	// The test's reader finds manifest fields by name. compactor, like Iceberg Java, uses their IDs, so a
 	// rewrite can undo the effect of a corrupt name.
-	if !slices.Equal(rowsAfter, d.intactRows) {
+	if !slices.Equal(rowsAfter, f.intactRows) {
 		assert.Equal(t, rows, rowsAfter, desc)
 	}
 }

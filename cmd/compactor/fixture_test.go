@@ -159,24 +159,24 @@ type execution struct {
 	stdout, stderr string
 }
 
-func (r execution) step(t *testing.T) stepDoc {
+func (e execution) step(t *testing.T) stepDoc {
 	t.Helper()
-	steps := r.steps(t)
+	steps := e.steps(t)
 	require.Len(t, steps, 1)
 	return steps[0]
 }
 
 // steps validates the JSON report and returns the steps of its only table.
-func (r execution) steps(t *testing.T) []stepDoc {
+func (e execution) steps(t *testing.T) []stepDoc {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
 			Steps []stepDoc `json:"steps"`
 		} `json:"tables"`
 	}
-	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc), "stdout is one JSON document: %s\nstderr: %s", r.stdout, r.stderr)
+	require.NoError(t, json.Unmarshal([]byte(e.stdout), &doc), "stdout is one JSON document: %s\nstderr: %s", e.stdout, e.stderr)
 	require.Len(t, doc.Tables, 1)
-	requireValidReport(t, r.stdout)
+	requireValidReport(t, e.stdout)
 	return doc.Tables[0].Steps
 }
 

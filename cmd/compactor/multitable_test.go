@@ -95,11 +95,11 @@ type multiTableDoc struct {
 	} `json:"tables"`
 }
 
-func (r execution) multiTableReport(t *testing.T) multiTableDoc {
+func (e execution) multiTableReport(t *testing.T) multiTableDoc {
 	t.Helper()
 	var doc multiTableDoc
-	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc), "stdout: %s\nstderr: %s", r.stdout, r.stderr)
-	requireValidReport(t, r.stdout)
+	require.NoError(t, json.Unmarshal([]byte(e.stdout), &doc), "stdout: %s\nstderr: %s", e.stdout, e.stderr)
+	requireValidReport(t, e.stdout)
 	return doc
 }
 

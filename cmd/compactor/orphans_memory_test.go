@@ -36,25 +36,25 @@ const (
 	oldObjectsPerPage = 400 // old enough to be orphans
 )
 
-func (c *listingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *listingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case isList(r) && r.URL.Query().Get("prefix") == c.prefix+"/":
-		c.list(w, r)
+	case isList(r) && r.URL.Query().Get("prefix") == p.prefix+"/":
+		p.list(w, r)
 	case r.Method == http.MethodPost && r.URL.Query().Has("delete"):
-		c.deletes.Add(1)
+		p.deletes.Add(1)
 		w.Header().Set("Content-Type", "application/xml")
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><DeleteResult></DeleteResult>`)) // The client detects write errors.
 	case r.Method == http.MethodHead && strings.Contains(r.URL.Path, "/data/p="): // The synthetic objects exist.
 		w.Header().Set("Content-Length", "1048576")
 	case isCopy(r):
-		c.copies.Add(1)
+		p.copies.Add(1)
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><CopyObjectResult><ETag>"0"</ETag></CopyObjectResult>`)) // The client detects write errors.
 	default:
-		c.next.ServeHTTP(w, r)
+		p.next.ServeHTTP(w, r)
 	}
 }
 
-func (c *listingProxy) list(w http.ResponseWriter, r *http.Request) {
+func (p *listingProxy) list(w http.ResponseWriter, r *http.Request) {
 	page, _ := strconv.Atoi(r.URL.Query().Get("continuation-token")) // The first request has no token.
 	now := time.Now().UTC()
 	var b strings.Builder
@@ -67,7 +67,7 @@ func (c *listingProxy) list(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(&b, `<Contents><Key>%s</Key><LastModified>%s</LastModified><Size>1048576</Size></Contents>`, key, modified.Format("2006-01-02T15:04:05.000Z"))
 	}
 	if page == 0 {
-		for _, key := range c.tableKeys {
+		for _, key := range p.tableKeys {
 			entry(key, now)
 		}
 	}
@@ -76,7 +76,7 @@ func (c *listingProxy) list(w http.ResponseWriter, r *http.Request) {
 		if i < oldObjectsPerPage {
 			modified = now.Add(-240 * time.Hour)
 		}
-		entry(fmt.Sprintf("%s/data/p=%04d/%05d-%d-5d0f8c3a-71b6-4e0e-9f0e-3c1f0f7a0001.parquet", c.prefix, page, i, page), modified)
+		entry(fmt.Sprintf("%s/data/p=%04d/%05d-%d-5d0f8c3a-71b6-4e0e-9f0e-3c1f0f7a0001.parquet", p.prefix, page, i, page), modified)
 	}
 	b.WriteString("</ListBucketResult>")
 

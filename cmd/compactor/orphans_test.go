@@ -42,14 +42,14 @@ type orphanDoc struct {
 	Failed  []planner.Skip  `json:"failed"`
 }
 
-func (r execution) orphanStep(t *testing.T) orphanDoc {
+func (e execution) orphanStep(t *testing.T) orphanDoc {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
 			Steps []orphanDoc `json:"steps"`
 		} `json:"tables"`
 	}
-	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc), "stdout: %s\nstderr: %s", r.stdout, r.stderr)
+	require.NoError(t, json.Unmarshal([]byte(e.stdout), &doc), "stdout: %s\nstderr: %s", e.stdout, e.stderr)
 	require.Len(t, doc.Tables, 1)
 	require.Len(t, doc.Tables[0].Steps, 1)
 	return doc.Tables[0].Steps[0]

@@ -20,9 +20,9 @@ import (
 // unlistedMetadata hides metadata files from listings.
 type unlistedMetadata struct{ store.Backend }
 
-func (b unlistedMetadata) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[store.Object, error] {
+func (m unlistedMetadata) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
-		for o, err := range b.Backend.List(ctx, prefix, namePrefix) {
+		for o, err := range m.Backend.List(ctx, prefix, namePrefix) {
 			if !metadatafile.IsName(o.Path) && !yield(o, err) {
 				return
 			}

@@ -46,7 +46,7 @@ func TestRowGroupLimit_Applies(t *testing.T) {
 	}
 }
 
-func (r execution) pages(t *testing.T) result.Pages {
+func (e execution) pages(t *testing.T) result.Pages {
 	t.Helper()
 	var doc struct {
 		Tables []struct {
@@ -55,7 +55,7 @@ func (r execution) pages(t *testing.T) result.Pages {
 			} `json:"steps"`
 		} `json:"tables"`
 	}
-	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc))
+	require.NoError(t, json.Unmarshal([]byte(e.stdout), &doc))
 	require.Len(t, doc.Tables, 1)
 	require.Len(t, doc.Tables[0].Steps, 1)
 	return doc.Tables[0].Steps[0].Pages

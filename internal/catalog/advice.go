@@ -41,10 +41,10 @@ type adviceError struct {
 	unreachable bool // the catalog did not respond; a retry may succeed
 }
 
-func (h *adviceError) Error() string     { return h.err.Error() + "; " + h.advice }
-func (h *adviceError) Unwrap() error     { return h.err }
-func (h *adviceError) Remedy() string    { return h.advice }
-func (h *adviceError) Unreachable() bool { return h.unreachable }
+func (e *adviceError) Error() string     { return e.err.Error() + "; " + e.advice }
+func (e *adviceError) Unwrap() error     { return e.err }
+func (e *adviceError) Remedy() string    { return e.advice }
+func (e *adviceError) Unreachable() bool { return e.unreachable }
 
 // WithAdvice returns err with advice for the operator.
 func WithAdvice(err error, advice string) error { return &adviceError{err: err, advice: advice} }

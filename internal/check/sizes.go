@@ -58,51 +58,51 @@ func newSizeIndex(tbl *table.Table, files *store.FS, memory int64) *sizeIndex {
 
 // list lists the table's directories, at most once, if that pays off for the wanted number of files.
 // It returns the directories that it has listed completely.
-func (x *sizeIndex) list(ctx context.Context, wanted int) (listed []string) {
+func (idx *sizeIndex) list(ctx context.Context, wanted int) (listed []string) {
 	if wanted < minFilesToList {
 		return nil
 	}
 roots:
-	for _, root := range x.roots {
+	for _, root := range idx.roots {
 		left := maxListedPerFile * wanted
-		for o, err := range x.files.List(ctx, root) {
+		for o, err := range idx.files.List(ctx, root) {
 			left--
-			if err != nil || left < 0 || !x.add(newSizedFile(o.Path, o.Size)) {
+			if err != nil || left < 0 || !idx.add(newSizedFile(o.Path, o.Size)) {
 				continue roots
 			}
 		}
 		listed = append(listed, root)
 	}
-	x.roots = nil
+	idx.roots = nil
 	return listed
 }
 
 // add returns false if the index is full.
-func (x *sizeIndex) add(f sizedFile) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if len(x.seen) >= x.capacity {
+func (idx *sizeIndex) add(f sizedFile) bool {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	if len(idx.seen) >= idx.capacity {
 		return false
 	}
-	x.seen[f] = struct{}{}
+	idx.seen[f] = struct{}{}
 	return true
 }
 
-func (x *sizeIndex) lacks(f sizedFile) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	_, found := x.seen[f]
+func (idx *sizeIndex) lacks(f sizedFile) bool {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	_, found := idx.seen[f]
 	return !found
 }
 
 // sizeOf is like Stat, but sends no request if the file was seen with the expected size.
-func (x *sizeIndex) sizeOf(path string, expected int64) (int64, error) {
-	if !x.lacks(newSizedFile(path, expected)) {
+func (idx *sizeIndex) sizeOf(path string, expected int64) (int64, error) {
+	if !idx.lacks(newSizedFile(path, expected)) {
 		return expected, nil
 	}
-	size, err := x.files.Size(path)
+	size, err := idx.files.Size(path)
 	if err == nil {
-		x.add(newSizedFile(path, size))
+		idx.add(newSizedFile(path, size))
 	}
 	return size, err
 }

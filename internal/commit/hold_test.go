@@ -61,9 +61,9 @@ type createHook struct {
 	hook func(path string)
 }
 
-func (b createHook) Create(ctx context.Context, path string) (store.Writer, error) {
-	b.hook(path)
-	return b.Backend.Create(ctx, path)
+func (h createHook) Create(ctx context.Context, path string) (store.Writer, error) {
+	h.hook(path)
+	return h.Backend.Create(ctx, path)
 }
 
 func TestYield_OnlyToAWaitingWriter(t *testing.T) {
@@ -294,14 +294,14 @@ type openHook struct {
 	hook func(path string)
 }
 
-func (b openHook) Open(ctx context.Context, path string) (icebergio.File, error) {
-	b.hook(path)
-	return b.Backend.Open(ctx, path)
+func (h openHook) Open(ctx context.Context, path string) (icebergio.File, error) {
+	h.hook(path)
+	return h.Backend.Open(ctx, path)
 }
 
-func (b openHook) OpenTail(ctx context.Context, path string, size int64) (icebergio.File, string, error) {
-	b.hook(path)
-	return b.Backend.OpenTail(ctx, path, size)
+func (h openHook) OpenTail(ctx context.Context, path string, size int64) (icebergio.File, string, error) {
+	h.hook(path)
+	return h.Backend.OpenTail(ctx, path, size)
 }
 
 // Another process compacts the table and expires the round's inputs. That does not make the table broken.

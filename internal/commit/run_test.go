@@ -48,10 +48,10 @@ type conflictingRewriter struct {
 	failures int // number of calls left to fail
 }
 
-func (b *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) { //nolint:revive // The interface has these parameters.
-	b.failures--
-	if b.failures < 0 {
-		return b.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
+func (r *conflictingRewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error) { //nolint:revive // The interface has these parameters.
+	r.failures--
+	if r.failures < 0 {
+		return r.Rewriter.Rebase(ctx, tbl, files, head, checked, results)
 	}
 
 	for i := range results {

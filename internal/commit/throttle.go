@@ -16,9 +16,9 @@ import (
 // therefore stays in doubt, and a retry follows only after a reload shows that it was not applied. Both
 // assert the same head, so they cannot both apply.
 func (t *transaction) awaitThrottling(ctx context.Context, req Request, response *catalog.CommitError) error {
-	r, s := t.round, t.committer
+	r, c := t.round, t.committer
 	for {
-		s.Log.Warn().Err(response).Msg("commit was throttled")
+		c.Log.Warn().Err(response).Msg("commit was throttled")
 		allowed := r.awaitRetry(ctx, response)
 
 		switch err := t.settle(ctx); {
@@ -30,9 +30,9 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 			return t.resolveThrottled(ctx, req, response)
 		case !allowed:
 			return fmt.Errorf("commit %s: the catalog is throttling commits; run again later, or raise "+
-				"claim.commit_retry_timeout; %s: %w", s.Name(), req.change.KeptFiles(), response)
+				"claim.commit_retry_timeout; %s: %w", c.Name(), req.change.KeptFiles(), response)
 		case ctx.Err() != nil:
-			return fmt.Errorf("commit %s: interrupted while the catalog was throttling; %s: %w", s.Name(), req.change.KeptFiles(), context.Cause(ctx))
+			return fmt.Errorf("commit %s: interrupted while the catalog was throttling; %s: %w", c.Name(), req.change.KeptFiles(), context.Cause(ctx))
 		}
 		return nil
 	}

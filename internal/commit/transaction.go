@@ -129,7 +129,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 // loadUnderClaim ensures that the claim is held, and that base was loaded during this hold. No writer that
 // uses the claim can then move the branch before a request that is sent during the same hold.
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
-	r, s := t.round, t.committer
+	r, c := t.round, t.committer
 	if !r.holdsClaim() {
 		t.base = nil
 		t.isConfirmed = false
@@ -138,7 +138,7 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		if err := r.Files.Flush(); err != nil {
 			return err
 		}
-		if err := r.acquire(t.work != nil || s.isFollowing); err != nil {
+		if err := r.acquire(t.work != nil || c.isFollowing); err != nil {
 			return err
 		}
 	}
@@ -146,13 +146,13 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		return nil
 	}
 
-	current, err := s.Reload(ctx)
+	current, err := c.Reload(ctx)
 	if err != nil {
 		return err
 	}
 	if r.Number == 1 && r.holds == 1 && t.request == nil {
-		s.Result.SnapshotBefore = history.Head(current)
-		s.Result.SnapshotAfter = history.Head(current)
+		c.Result.SnapshotBefore = history.Head(current)
+		c.Result.SnapshotAfter = history.Head(current)
 	}
 	return t.advance(ctx, current)
 }
@@ -268,7 +268,7 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 
 // cleanUp deletes the files that no commit can reference, and reports the others as kept.
 func (t *transaction) cleanUp(ctx context.Context) {
-	s, files := t.committer, t.round.Files
+	c, files := t.committer, t.round.Files
 	defer files.Close()
 
 	unused := files.Created()
@@ -278,22 +278,22 @@ func (t *transaction) cleanUp(ctx context.Context) {
 		// files that the last request does not.
 		unused = t.work.Unused(t.superseded)
 		isCertain = t.applied.metadata != nil
-		if isCertain && s.cfg.Catalog.IsMetastore() {
-			if err := gc.DeleteOldMetadata(ctx, s.Ownership, t.base, t.applied.metadata); err != nil {
-				s.Log.Warn().Err(err).Msg("cannot delete old metadata files after the commit")
+		if isCertain && c.cfg.Catalog.IsMetastore() {
+			if err := gc.DeleteOldMetadata(ctx, c.Ownership, t.base, t.applied.metadata); err != nil {
+				c.Log.Warn().Err(err).Msg("cannot delete old metadata files after the commit")
 			}
 		}
 	}
 
 	isCertain = isCertain && !t.keepsFiles
 	if isCertain && len(unused) > 0 {
-		err := gc.DeleteUncommitted(ctx, s.tbl, unused)
+		err := gc.DeleteUncommitted(ctx, c.tbl, unused)
 		isCertain = err == nil
 		if !isCertain {
-			s.Log.Warn().Err(err).Msg("uncommitted files are left behind")
+			c.Log.Warn().Err(err).Msg("uncommitted files are left behind")
 		}
 	}
 	if !isCertain {
-		s.Result.KeptFiles = append(s.Result.KeptFiles, unused...)
+		c.Result.KeptFiles = append(c.Result.KeptFiles, unused...)
 	}
 }

@@ -52,42 +52,42 @@ type idAssigner struct {
 	last     int32
 }
 
-func (n *idAssigner) indexChildren(index int) (end int) {
+func (a *idAssigner) indexChildren(index int) (end int) {
 	end = index + 1
-	for range n.elements[index].NumChildren {
-		n.children[index] = append(n.children[index], end)
-		end = n.indexChildren(end)
+	for range a.elements[index].NumChildren {
+		a.children[index] = append(a.children[index], end)
+		end = a.indexChildren(end)
 	}
 	return end
 }
 
-func (n *idAssigner) assign(index int) {
-	n.last++
-	id := n.last
-	n.elements[index].FieldID = &id
+func (a *idAssigner) assign(index int) {
+	a.last++
+	id := a.last
+	a.elements[index].FieldID = &id
 }
 
-func (n *idAssigner) assignChildren(index int) {
-	inner := n.children[index]
-	kind := n.elements[index].Logical.Kind
-	if c := n.elements[index].Converted; c != nil && (*c == parquet.ConvertedMap || *c == parquet.ConvertedMapKeyValue) {
+func (a *idAssigner) assignChildren(index int) {
+	inner := a.children[index]
+	kind := a.elements[index].Logical.Kind
+	if c := a.elements[index].Converted; c != nil && (*c == parquet.ConvertedMap || *c == parquet.ConvertedMapKeyValue) {
 		kind = parquet.LogicalMap
 	} else if c != nil && *c == parquet.ConvertedList {
 		kind = parquet.LogicalList
 	}
-	if (kind == parquet.LogicalList || kind == parquet.LogicalMap) && len(inner) == 1 && len(n.children[inner[0]]) > 0 {
-		inner = n.children[inner[0]]
+	if (kind == parquet.LogicalList || kind == parquet.LogicalMap) && len(inner) == 1 && len(a.children[inner[0]]) > 0 {
+		inner = a.children[inner[0]]
 	}
 
 	for _, i := range inner {
-		n.assign(i)
+		a.assign(i)
 		if kind != parquet.LogicalMap {
-			n.assignChildren(i)
+			a.assignChildren(i)
 		}
 	}
 	for _, i := range inner {
 		if kind == parquet.LogicalMap {
-			n.assignChildren(i)
+			a.assignChildren(i)
 		}
 	}
 }

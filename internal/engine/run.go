@@ -120,86 +120,86 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	}
 	defer release()
 
-	s := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
-	defer s.share.release()
-	if s.order, err = withClusterRanks(ctx, src, s.group, order, memory); err != nil {
+	groupRun := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
+	defer groupRun.share.release()
+	if groupRun.order, err = withClusterRanks(ctx, src, groupRun.group, order, memory); err != nil {
 		return err
 	}
-	if err := s.prepare(ctx, src, res.dropped); err != nil {
+	if err := groupRun.prepare(ctx, src, res.dropped); err != nil {
 		return err
 	}
-	defer s.output.abort()
-	if err := s.write(ctx); err != nil {
+	defer groupRun.output.abort()
+	if err := groupRun.write(ctx); err != nil {
 		return err
 	}
 
-	res.Outputs = s.output.files
-	res.Pages = s.output.pages
-	res.NotCopied = s.reader.notCopied
-	res.ordered = !s.isSorted()
-	res.permutation = s.permutation.finish()
-	return res.tallyOutputs(s.tbl, src.Files.Started(), s.output.sizer.rowsDone)
+	res.Outputs = groupRun.output.files
+	res.Pages = groupRun.output.pages
+	res.NotCopied = groupRun.reader.notCopied
+	res.ordered = !groupRun.isSorted()
+	res.permutation = groupRun.permutation.finish()
+	return res.tallyOutputs(groupRun.tbl, src.Files.Started(), groupRun.output.sizer.rowsDone)
 }
 
-func (s *run) isSorted() bool { return len(s.order.Keys) > 0 }
+func (r *run) isSorted() bool { return len(r.order.Keys) > 0 }
 
 // preferredRows returns the length that the next row group should not exceed.
-func (s *run) preferredRows() int64 {
-	return s.limits.preferredRows(s.queue.forecast.sizer.bytesPerRow)
+func (r *run) preferredRows() int64 {
+	return r.limits.preferredRows(r.queue.forecast.sizer.bytesPerRow)
 }
 
 // prepare sets up the reader and the writer. If deleted is nil, it reads the deleted rows.
-func (s *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
-	stored, opts, err := s.rewriter.settings.get(s.tbl, s.group)
+func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
+	stored, opts, err := r.rewriter.settings.get(r.tbl, r.group)
 	if err != nil {
 		return err
 	}
-	s.stored = stored
+	r.stored = stored
 
 	// Complete the table's writer options.
 	opts.Column.Buffers = &column.Buffers{}
-	opts.Column.MaxInputPageBytes = s.memory.page
-	opts.Column.PageMemory = s.share.pages
-	opts.Workers = s.share.workers
-	opts.CopyMode = cmp.Or(s.rewriter.opts.ServerSideCopy, splice.CopyAuto)
-	opts.BeforeChunk = s.rewriter.faults.BeforeChunk
-	opts.Column.Recompress = s.rewriter.opts.Recompress && s.tbl.Properties()[property.CompressionLevelKey] != ""
-	s.opts = opts
+	opts.Column.MaxInputPageBytes = r.memory.page
+	opts.Column.PageMemory = r.share.pages
+	opts.Workers = r.share.workers
+	opts.CopyMode = cmp.Or(r.rewriter.opts.ServerSideCopy, splice.CopyAuto)
+	opts.BeforeChunk = r.rewriter.faults.BeforeChunk
+	opts.Column.Recompress = r.rewriter.opts.Recompress && r.tbl.Properties()[property.CompressionLevelKey] != ""
+	r.opts = opts
 
 	storage, err := src.Open(ctx)
 	if err != nil {
 		return err
 	}
 	if deleted == nil {
-		if deleted, err = readDeletedRows(ctx, storage, s.group.Files, writerDeletes); err != nil {
+		if deleted, err = readDeletedRows(ctx, storage, r.group.Files, writerDeletes); err != nil {
 			return err
 		}
 	}
 
-	s.limits = newRowGroupLimits(s.tbl, s.group, s.memory.output)
-	s.output = newOutputWriter(s.tbl, s.group, storage, newSizer(s.tbl, s.group, deleted))
-	s.output.onAppend = s.reportWritten
-	s.output.limits = s.limits
-	s.output.held = heldFragments{limits: s.limits, maxBytes: s.memory.fragments}
-	s.reader = newInputReader(storage, datafile.NewReader(s.tbl, storage, stored), s.share)
-	s.reader.deleted = deleted
-	s.reader.rowGroups = s.limits
-	s.reader.isTooCoarse = s.isTooCoarse
-	s.reader.files.Options = s.opts.Column
+	r.limits = newRowGroupLimits(r.tbl, r.group, r.memory.output)
+	r.output = newOutputWriter(r.tbl, r.group, storage, newSizer(r.tbl, r.group, deleted))
+	r.output.onAppend = r.reportWritten
+	r.output.limits = r.limits
+	r.output.held = heldFragments{limits: r.limits, maxBytes: r.memory.fragments}
+	r.reader = newInputReader(storage, datafile.NewReader(r.tbl, storage, stored), r.share)
+	r.reader.deleted = deleted
+	r.reader.rowGroups = r.limits
+	r.reader.isTooCoarse = r.isTooCoarse
+	r.reader.files.Options = r.opts.Column
 
-	keep := schema.Keep{Required: !s.mixesNullability}
-	if property.Bool(s.tbl.Properties(), table.ParquetShredVariantsKey, false) {
-		if keep.Shredding, err = s.reader.chooseShredding(ctx, s.group.Files); err != nil {
+	keep := schema.Keep{Required: !r.mixesNullability}
+	if property.Bool(r.tbl.Properties(), table.ParquetShredVariantsKey, false) {
+		if keep.Shredding, err = r.reader.chooseShredding(ctx, r.group.Files); err != nil {
 			return err
 		}
 	}
-	s.reader.files.Keep(keep)
+	r.reader.files.Keep(keep)
 
 	switch {
-	case !s.isSorted():
-		return s.prepareCopies()
-	case !planner.NeedsFanout(s.tbl, s.group): // Deletes of the old partition cannot follow rows to a new one.
-		s.permutation = s.rewriter.permutations.newPermutation(s.group.Rows)
+	case !r.isSorted():
+		return r.prepareCopies()
+	case !planner.NeedsFanout(r.tbl, r.group): // Deletes of the old partition cannot follow rows to a new one.
+		r.permutation = r.rewriter.permutations.newPermutation(r.group.Rows)
 	}
 	return nil
 }
@@ -214,45 +214,45 @@ const (
 )
 
 // prepareCopies enables server-side copies if possible.
-func (s *run) prepareCopies() error {
+func (r *run) prepareCopies() error {
 	isLarge := func(f snapshot.File) bool {
-		return f.Data.FileSizeBytes() > maxWholeFetchBytes || s.opts.CopyMode == splice.CopyAlways
+		return f.Data.FileSizeBytes() > maxWholeFetchBytes || r.opts.CopyMode == splice.CopyAlways
 	}
-	first := slices.IndexFunc(s.group.Files, isLarge)
+	first := slices.IndexFunc(r.group.Files, isLarge)
 	switch {
-	case first < 0, s.opts.CopyMode == splice.CopyNever:
+	case first < 0, r.opts.CopyMode == splice.CopyNever:
 		return nil
-	case s.rewriter.opts.Recompress: // Only the pages show whether they can be improved.
-		s.reader.countNotCopied(ruleRecompress)
+	case r.rewriter.opts.Recompress: // Only the pages show whether they can be improved.
+		r.reader.countNotCopied(ruleRecompress)
 		return nil
-	case !s.limits.isAuto:
-		s.reader.countNotCopied(ruleRowGroupSize)
+	case !r.limits.isAuto:
+		r.reader.countNotCopied(ruleRowGroupSize)
 		return nil
-	case s.reader.ranges == nil:
-		s.reader.countNotCopied(ruleCopyUnsupported)
+	case r.reader.ranges == nil:
+		r.reader.countNotCopied(ruleCopyUnsupported)
 		return nil
 	}
 
-	to, err := s.output.nextPath()
+	to, err := r.output.nextPath()
 	if err != nil {
 		return err
 	}
-	if err := s.reader.ranges.CanCopy(s.group.Files[first].Data.FilePath(), to); err != nil {
-		s.rewriter.opts.Logger.Debug().Err(err).Str("group", s.group.ID).Msg("server-side copy is unavailable")
-		s.reader.countNotCopied(ruleCopyUnsupported)
+	if err := r.reader.ranges.CanCopy(r.group.Files[first].Data.FilePath(), to); err != nil {
+		r.rewriter.opts.Logger.Debug().Err(err).Str("group", r.group.ID).Msg("server-side copy is unavailable")
+		r.reader.countNotCopied(ruleCopyUnsupported)
 		return nil
 	}
 
-	s.reader.copyOptions = &s.opts
-	s.reader.copyTarget = to
+	r.reader.copyOptions = &r.opts
+	r.reader.copyTarget = to
 	return nil
 }
 
 // write consumes the input row groups in order and assembles them into row groups and files.
-func (s *run) write(ctx context.Context) error {
+func (r *run) write(ctx context.Context) error {
 	rowGroups := make(chan inputRowGroup)
 	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error { return s.reader.run(ctx, s.group.Files, rowGroups) })
+	work.Go(func() error { return r.reader.run(ctx, r.group.Files, rowGroups) })
 	work.Go(func() (err error) {
 		defer parallel.Recover(&err)
 		rg, ok := <-rowGroups
@@ -261,72 +261,72 @@ func (s *run) write(ctx context.Context) error {
 		}
 
 		// The first row group has determined the output schema.
-		geospatial, err := datafile.GeospatialMetadata(s.tbl, s.stored, s.reader.columns)
+		geospatial, err := datafile.GeospatialMetadata(r.tbl, r.stored, r.reader.columns)
 		if err != nil {
 			return err
 		}
 
-		opts := s.reader.withSharedEncodings(s.opts) // The reader is using the original.
+		opts := r.reader.withSharedEncodings(r.opts) // The reader is using the original.
 		opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
-		opts.SortingColumns = datafile.SortingColumns(s.group.Sorting, s.reader.columns)
-		newBuilder := func() *splice.Builder { return splice.NewBuilder(s.reader.columns, *opts) }
-		s.output.builder = newBuilder()
-		s.queue = &outputQueue{
-			output: s.output, share: s.share, work: work, newBuilder: newBuilder, measuresFirst: s.needsMeasurement(), forecast: s.output.position(),
+		opts.SortingColumns = datafile.SortingColumns(r.group.Sorting, r.reader.columns)
+		newBuilder := func() *splice.Builder { return splice.NewBuilder(r.reader.columns, *opts) }
+		r.output.builder = newBuilder()
+		r.queue = &outputQueue{
+			output: r.output, share: r.share, work: work, newBuilder: newBuilder, measuresFirst: r.needsMeasurement(), forecast: r.output.position(),
 		}
 
 		all := func(yield func(inputRowGroup) bool) {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
 				rg = inputRowGroup{} // Its bytes must be collectable while the reader loads the next row group.
-				s.output.growth.addInput(next.RowGroup, opts)
+				r.output.growth.addInput(next.RowGroup, opts)
 				if !yield(next) {
 					return
 				}
 			}
 		}
 
-		arrange := s.pack
-		if s.isSorted() {
-			arrange = s.sort
+		arrange := r.pack
+		if r.isSorted() {
+			arrange = r.sort
 		}
 		if err := arrange(ctx, all); err != nil {
 			return err
 		}
-		return s.queue.drain(ctx, func() error { return s.output.finish(ctx) })
+		return r.queue.drain(ctx, func() error { return r.output.finish(ctx) })
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }
 
 // needsMeasurement reports whether the size of the inputs is a poor basis for several row groups. The table's settings may
 // make them far larger than their memory, or a file may have too few to make up for an error.
-func (s *run) needsMeasurement() bool {
-	mayExpand := s.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(s.tbl.Properties())
-	hasFewPerFile := s.group.Outputs > 1 && s.limits.bytes > s.group.Target().Size/4
+func (r *run) needsMeasurement() bool {
+	mayExpand := r.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(r.tbl.Properties())
+	hasFewPerFile := r.group.Outputs > 1 && r.limits.bytes > r.group.Target().Size/4
 	return mayExpand || hasFewPerFile
 }
 
-// takePending removes and returns the pending row groups. The caller must release their cost from s.share.inputs.
-func (s *run) takePending() pendingInputs {
-	pending := s.pending
-	s.pending = pendingInputs{}
-	if hook := s.rewriter.faults.BeforeRowGroup; hook != nil && len(pending.rowGroups) > 0 {
+// takePending removes and returns the pending row groups. The caller must release their cost from r.share.inputs.
+func (r *run) takePending() pendingInputs {
+	pending := r.pending
+	r.pending = pendingInputs{}
+	if hook := r.rewriter.faults.BeforeRowGroup; hook != nil && len(pending.rowGroups) > 0 {
 		pending.rowGroups = hook(pending.rowGroups)
 	}
 	return pending
 }
 
 // reportWritten reports the progress after the given number of rows. Reading them was half of a sort.
-func (s *run) reportWritten(rows int64) {
-	if s.isSorted() {
-		rows = (s.output.sizer.rowsTotal + rows) / 2
+func (r *run) reportWritten(rows int64) {
+	if r.isSorted() {
+		rows = (r.output.sizer.rowsTotal + rows) / 2
 	}
-	s.reportProgress(rows)
+	r.reportProgress(rows)
 }
 
-func (s *run) reportProgress(done int64) {
-	g, total := s.group, s.output.sizer.rowsTotal
-	if report := s.rewriter.opts.Progress; report != nil {
+func (r *run) reportProgress(done int64) {
+	g, total := r.group, r.output.sizer.rowsTotal
+	if report := r.rewriter.opts.Progress; report != nil {
 		report(Progress{Group: g.ID, RowsDone: done, RowsTotal: total, BytesDone: int64(float64(g.Bytes) * planner.Ratio(done, total)), Bytes: g.Bytes})
 	}
 }

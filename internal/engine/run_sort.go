@@ -21,27 +21,27 @@ const (
 
 // sort reads all input row groups and then writes their rows in order. After partition evolution, the
 // order starts with the new partition fields, and each partition gets its own outputs.
-func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
-	partitionKeys := len(s.order.Keys) - len(s.group.Sorting.Keys)
-	tempDir := s.rewriter.opts.TempDir
-	sorter, err := splice.NewSorter(s.reader.columns, s.opts, splice.SortOptions{
-		Order: s.order, PartitionKeys: partitionKeys, Rows: s.output.sizer.rowsTotal,
-		Memory: s.memory.sort, InputMemory: s.memory.reader, ExtraMemory: s.share.extraOutputBytes,
-		CreateSpillFile: s.rewriter.opts.TempSpace.TempFiles(tempDir),
+func (r *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
+	partitionKeys := len(r.order.Keys) - len(r.group.Sorting.Keys)
+	tempDir := r.rewriter.opts.TempDir
+	sorter, err := splice.NewSorter(r.reader.columns, r.opts, splice.SortOptions{
+		Order: r.order, PartitionKeys: partitionKeys, Rows: r.output.sizer.rowsTotal,
+		Memory: r.memory.sort, InputMemory: r.memory.reader, ExtraMemory: r.share.extraOutputBytes,
+		CreateSpillFile: r.rewriter.opts.TempSpace.TempFiles(tempDir),
 	})
 	if err != nil {
 		return err
 	}
-	defer s.closeSorter(sorter)
+	defer r.closeSorter(sorter)
 
 	batchRows := func(ready int64) int64 {
 		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
-			s.queue.forecast.sizer.rowsEnd = s.queue.forecast.rows() + ready
+			r.queue.forecast.sizer.rowsEnd = r.queue.forecast.rows() + ready
 		}
-		return s.sortedRowGroupRows(ready)
+		return r.sortedRowGroupRows(ready)
 	}
-	if err = s.fillSorter(ctx, sorter, rowGroups); err == nil {
-		err = sorter.Sort(ctx, batchRows, func(batch *splice.Batch) error { return s.writeSorted(ctx, batch) })
+	if err = r.fillSorter(ctx, sorter, rowGroups); err == nil {
+		err = sorter.Sort(ctx, batchRows, func(batch *splice.Batch) error { return r.writeSorted(ctx, batch) })
 	}
 
 	switch {
@@ -55,23 +55,23 @@ func (s *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 }
 
 // fillSorter adds all row groups to the sorter, releasing their memory as it goes.
-func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
+func (r *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
 	addPending := func() error {
-		s.share.grow()
-		p := s.takePending()
-		defer s.share.inputs.Release(p.cost)
+		r.share.grow()
+		p := r.takePending()
+		defer r.share.inputs.Release(p.cost)
 		return sorter.Add(ctx, p.rowGroups)
 	}
 	for rg := range rowGroups {
-		s.pending.add(rg.RowGroup)
-		s.pending.cost += rg.cost
-		if !s.hasSortInput() {
+		r.pending.add(rg.RowGroup)
+		r.pending.cost += rg.cost
+		if !r.hasSortInput() {
 			continue
 		}
 		if err := addPending(); err != nil {
 			return err
 		}
-		s.reportProgress(sorter.Rows() / 2)
+		r.reportProgress(sorter.Rows() / 2)
 	}
 
 	if err := context.Cause(ctx); err != nil {
@@ -81,49 +81,49 @@ func (s *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 }
 
 // hasSortInput reports whether the pending row groups form a batch. It leaves the reader room to load the next batch.
-func (s *run) hasSortInput() bool {
-	pairs := max(1, s.share.workers.Size()/2)
-	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (s.share.inputs.Size()-s.memory.input)/2))
-	return s.pending.rows >= pairs*sortInputRows || s.pending.cost >= maxBytes
+func (r *run) hasSortInput() bool {
+	pairs := max(1, r.share.workers.Size()/2)
+	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (r.share.inputs.Size()-r.memory.input)/2))
+	return r.pending.rows >= pairs*sortInputRows || r.pending.cost >= maxBytes
 }
 
 // closeSorter logs how much a sorter spilled and deletes its temporary files.
-func (s *run) closeSorter(sorter *splice.Sorter) {
-	log := s.rewriter.opts.Logger
+func (r *run) closeSorter(sorter *splice.Sorter) {
+	log := r.rewriter.opts.Logger
 	if spilled := sorter.Spilled(); spilled.Runs > 0 {
-		log.Debug().Str("group", s.group.ID).Int("runs", spilled.Runs).Int64("bytes", spilled.Bytes).Msg("sort spilled to temporary files")
+		log.Debug().Str("group", r.group.ID).Int("runs", spilled.Runs).Int64("bytes", spilled.Bytes).Msg("sort spilled to temporary files")
 	}
 	if err := sorter.Close(); err != nil {
-		log.Warn().Err(err).Str("group", s.group.ID).Msg("failed to delete temporary files")
+		log.Warn().Err(err).Str("group", r.group.ID).Msg("failed to delete temporary files")
 	}
 }
 
 // sortedRowGroupRows returns the length of the next row group, given the number of sorted rows that
 // are ready. It divides the rest of the open file evenly.
-func (s *run) sortedRowGroupRows(ready int64) int64 {
-	limit := s.preferredRows()
-	rows := min(ready, max(s.queue.forecast.rowsLeftInFile(), limit/8, 1))
+func (r *run) sortedRowGroupRows(ready int64) int64 {
+	limit := r.preferredRows()
+	rows := min(ready, max(r.queue.forecast.rowsLeftInFile(), limit/8, 1))
 	return evenPart(rows, limit)
 }
 
 // writeSorted writes a batch as one row group, and closes the file if that fills it.
-func (s *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
+func (r *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if len(batch.Partition) > 0 {
-		values, rowsEnd := batch.Partition, s.queue.forecast.sizer.rowsEnd
-		if err := s.queue.then(ctx, func() error { return s.output.setPartition(ctx, values, rowsEnd) }); err != nil {
+		values, rowsEnd := batch.Partition, r.queue.forecast.sizer.rowsEnd
+		if err := r.queue.then(ctx, func() error { return r.output.setPartition(ctx, values, rowsEnd) }); err != nil {
 			return err
 		}
 	}
-	s.permutation.record(batch.InputRows)
+	r.permutation.record(batch.InputRows)
 	release := batch.Retain()
-	if hook := s.rewriter.faults.BeforeSortedBatch; hook != nil {
+	if hook := r.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
-	err := s.queue.write(ctx, queuedRows{rows: sortedRows{batch}, count: batch.Rows(), isCutShort: batch.IsCutShort, release: release})
+	err := r.queue.write(ctx, queuedRows{rows: sortedRows{batch}, count: batch.Rows(), isCutShort: batch.IsCutShort, release: release})
 	if err != nil {
 		return err
 	}
-	return s.queue.closeIfFull(ctx, s.preferredRows()/4)
+	return r.queue.closeIfFull(ctx, r.preferredRows()/4)
 }
 
 // sortedRows is the rows of a sorter's batch.

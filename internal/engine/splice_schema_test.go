@@ -35,11 +35,11 @@ func withCopyingStore(t *testing.T, tbl *table.Table) *table.Table {
 // copiesOnlyURIs treats a path without a scheme like a file in another store.
 type copiesOnlyURIs struct{ store.Backend }
 
-func (b copiesOnlyURIs) CanCopy(ctx context.Context, from, to string) error {
+func (i copiesOnlyURIs) CanCopy(ctx context.Context, from, to string) error {
 	if !strings.Contains(from, "://") {
 		return errors.ErrUnsupported
 	}
-	return b.Backend.CanCopy(ctx, from, to)
+	return i.Backend.CanCopy(ctx, from, to)
 }
 
 func promoteColumn(path string, to iceberg.Type) func(u *table.UpdateSchema) {

@@ -100,10 +100,10 @@ func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
 	return snapshots
 }
 
-// hasAny reports whether r has one of the snapshots with the given IDs.
-func (r *pendingDelete) hasAny(ids []int64) bool {
+// hasAny reports whether d has one of the snapshots with the given IDs.
+func (d *pendingDelete) hasAny(ids []int64) bool {
 	set := history.IDSet(ids)
-	return slices.ContainsFunc(r.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
+	return slices.ContainsFunc(d.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
 }
 
 // readPendingDeletes returns the entries of the cleanup record in tbl's location. An invalid record has none.
@@ -162,15 +162,15 @@ func confirmDead(ctx context.Context, current *table.Table, recorded []string) (
 
 // isValid reports whether a recorded pending delete can be swept. It is false for good if the commit did not apply, has
 // lost a ref, or if the pending delete names corrupt manifests or live files. retained are all snapshots of current.
-func (r *pendingDelete) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
-	if len(r.Snapshots)+len(r.Statistics) == 0 {
-		return len(r.Outside) > 0, nil
+func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
+	if len(d.Snapshots)+len(d.Statistics) == 0 {
+		return len(d.Outside) > 0, nil
 	}
-	if len(r.Snapshots) == 0 || r.hasAny(history.IDs(retained)) {
+	if len(d.Snapshots) == 0 || d.hasAny(history.IDs(retained)) {
 		return false, nil
 	}
-	if r.UnconfirmedOn != "" {
-		if isConfirmed, err := r.isInMetadataLog(ctx, current); !isConfirmed {
+	if d.UnconfirmedOn != "" {
+		if isConfirmed, err := d.isInMetadataLog(ctx, current); !isConfirmed {
 			return false, err
 		}
 	}
@@ -181,17 +181,17 @@ func (r *pendingDelete) isValid(ctx context.Context, current *table.Table, retai
 	}
 
 	// Collect what the record presents as statistics files, manifest lists and manifests.
-	r.Statistics = slices.DeleteFunc(r.Statistics, func(path string) bool { return !hasIcebergExtension(path) })
+	d.Statistics = slices.DeleteFunc(d.Statistics, func(path string) bool { return !hasIcebergExtension(path) })
 	named := newReferences(nil)
 	reader := manifest.Reader{Storage: files, IgnoreMissing: true, IgnoreCounts: true}
-	snapshots := history.Without(tableSnapshots(slices.Concat(r.Snapshots, r.Boundary)), history.IDs(retained))
+	snapshots := history.Without(tableSnapshots(slices.Concat(d.Snapshots, d.Boundary)), history.IDs(retained))
 	switch err := visitFiles(ctx, reader, snapshots, named.markVisited, func(string, bool) {}); {
 	case errors.Is(err, manifest.ErrCorrupt):
 		return false, nil
 	case err != nil:
 		return false, err
 	}
-	for _, path := range r.Statistics {
+	for _, path := range d.Statistics {
 		named.markVisited(path)
 	}
 
@@ -205,11 +205,11 @@ func (r *pendingDelete) isValid(ctx context.Context, current *table.Table, retai
 	return err == nil && !isForged.Load(), err
 }
 
-// isInMetadataLog reports whether the log shows one commit that has removed exactly r's snapshots and lost no ref.
+// isInMetadataLog reports whether the log shows one commit that has removed exactly d's snapshots and lost no ref.
 // It settles a pending delete whose run ended between sending the commit and confirming it.
-func (r *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
+func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
 	log := append(history.MetadataLog(current.Metadata()), current.MetadataLocation())
-	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(r.UnconfirmedOn) })
+	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(d.UnconfirmedOn) })
 	if base < 0 {
 		return false, nil
 	}
@@ -221,12 +221,12 @@ func (r *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Tabl
 			return false, err
 		}
 		after := states[0]
-		if before != nil && !r.hasAny(after.snapshots) {
+		if before != nil && !d.hasAny(after.snapshots) {
 			removed := history.IDSet(before.snapshots)
 			for _, id := range after.snapshots {
 				delete(removed, id)
 			}
-			isSameCommit := maps.Equal(removed, history.IDSet(history.IDs(tableSnapshots(r.Snapshots))))
+			isSameCommit := maps.Equal(removed, history.IDSet(history.IDs(tableSnapshots(d.Snapshots))))
 			return isSameCommit && len(lostRefs(before, after)) == 0, nil
 		}
 		before = after

@@ -106,215 +106,215 @@ func NewOrphans(owner *ownership.Checker, o OrphanOptions, log zerolog.Logger) *
 }
 
 // Counts returns what was found and deleted so far. It is also valid after an error.
-func (s *Orphans) Counts() result.Orphans {
-	counts := *s.rep
-	counts.Trash.IsUsed = s.opts.GracePeriod > 0
+func (o *Orphans) Counts() result.Orphans {
+	counts := *o.rep
+	counts.Trash.IsUsed = o.opts.GracePeriod > 0
 	return counts
 }
 
 // Notes describes what needs no action, but an operator may want to know.
-func (s *Orphans) Notes() []string {
-	if s.archived == 0 {
-		return s.notes
+func (o *Orphans) Notes() []string {
+	if o.archived == 0 {
+		return o.notes
 	}
-	return append(slices.Clip(s.notes), "kept "+textfmt.Count(s.archived, "unreferenced file")+
+	return append(slices.Clip(o.notes), "kept "+textfmt.Count(o.archived, "unreferenced file")+
 		" in an archive storage class, from which nothing can be copied to the trash; to delete such files, set orphans.grace_period to 0")
 }
 
 // isEstimate reports whether the caller only asks whether there is work.
-func (s *Orphans) isEstimate() bool { return s.opts.DryRun && s.opts.MetadataOnly }
+func (o *Orphans) isEstimate() bool { return o.opts.DryRun && o.opts.MetadataOnly }
 
 // Remaining returns the number of orphans that are not yet deleted.
-func (s *Orphans) Remaining() int { return len(s.batch) + s.orphans.count + len(s.unstaged) }
+func (o *Orphans) Remaining() int { return len(o.batch) + o.orphans.count + len(o.unstaged) }
 
 // List adds the first planned deletes to the report, and logs the others.
-func (s *Orphans) List() {
-	for o := range s.orphans.all {
-		if len(s.rep.Files) < result.MaxPaths {
-			s.rep.Files = append(s.rep.Files, o)
+func (o *Orphans) List() {
+	for file := range o.orphans.all {
+		if len(o.rep.Files) < result.MaxPaths {
+			o.rep.Files = append(o.rep.Files, file)
 		} else {
-			logPlannedDelete(s.log, o.Path)
+			logPlannedDelete(o.log, file.Path)
 		}
 	}
 }
 
 // openForDelete opens the table's storage. It returns ErrSkipped if the table's properties, the
 // catalog or the requested age forbid deletes.
-func (s *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
+func (o *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return err
 	}
-	if s.opts.OlderThan < MinOrphanAge && !s.opts.RiskInFlight {
+	if o.opts.OlderThan < MinOrphanAge && !o.opts.RiskInFlight {
 		return fmt.Errorf("orphans younger than %s are not removed, because they may belong to a write that is not yet committed "+
-			"(requested age: %s): %w", MinOrphanAge, s.opts.OlderThan, outcome.ErrSkipped)
+			"(requested age: %s): %w", MinOrphanAge, o.opts.OlderThan, outcome.ErrSkipped)
 	}
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return err
 	}
-	if s.opts.isForbidden(files) {
+	if o.opts.isForbidden(files) {
 		return outcome.WithLimitation(outcome.LimitationDeletesDisabled, fmt.Errorf("the catalog sends s3.delete-enabled=false and does not delete orphans itself; "+
 			"to delete them, set storage.override_delete_disabled (--override-delete-disabled true): %w", outcome.ErrSkipped))
 	}
-	s.tbl = tbl
-	s.storage = files
-	return checkLocation(ctx, s.owner, files, tbl)
+	o.tbl = tbl
+	o.storage = files
+	return checkLocation(ctx, o.owner, files, tbl)
 }
 
 // Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,
 // and ErrSkipped if another safety check failed.
-func (s *Orphans) Find(ctx context.Context, tbl *table.Table) error {
-	if err := s.openForDelete(ctx, tbl); err != nil {
+func (o *Orphans) Find(ctx context.Context, tbl *table.Table) error {
+	if err := o.openForDelete(ctx, tbl); err != nil {
 		return err
 	}
-	return s.search(ctx, tbl)
+	return o.search(ctx, tbl)
 }
 
 // search is Find for a table whose storage is open.
-func (s *Orphans) search(ctx context.Context, tbl *table.Table) error {
-	l, err := s.list(ctx, tbl)
+func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
+	l, err := o.list(ctx, tbl)
 	if err != nil {
 		return err
 	}
-	if s.usage != nil {
-		s.rep.Usage = &s.usage.Usage
+	if o.usage != nil {
+		o.rep.Usage = &o.usage.Usage
 	}
-	unlisted, err := s.checkAbsent(ctx, l.absentFromRoots())
+	unlisted, err := o.checkAbsent(ctx, l.absentFromRoots())
 	if err != nil {
 		return err
 	}
 
 	// A file that this table does not reference may still belong to another table, to a streaming
 	// writer's pending commit, or to another catalog entry for this table.
-	others, err := s.owner.FindOtherTables(ctx, s.storage, s.tbl, ownership.Listing{
-		Roots: l.roots, Metadata: l.metadata, Dropped: s.opts.DroppedTables, Reads: l.metadataReads(),
+	others, err := o.owner.FindOtherTables(ctx, o.storage, o.tbl, ownership.Listing{
+		Roots: l.roots, Metadata: l.metadata, Dropped: o.opts.DroppedTables, Reads: l.metadataReads(),
 	})
 	if err != nil {
 		return err
 	}
-	otherTrees := l.excludeOtherTables(s.tbl, others.Nested)
-	if s.orphans, err = l.orphans(otherTrees); err != nil {
+	otherTrees := l.excludeOtherTables(o.tbl, others.Nested)
+	if o.orphans, err = l.orphans(otherTrees); err != nil {
 		return err
 	}
-	if err := s.planPredecessors(ctx, l, others.Predecessors); err != nil {
+	if err := o.planPredecessors(ctx, l, others.Predecessors); err != nil {
 		return err
 	}
-	s.keepOtherFiles(s.tbl)
-	if err := s.keepImported(ctx); err != nil {
+	o.keepOtherFiles(o.tbl)
+	if err := o.keepImported(ctx); err != nil {
 		return err
 	}
-	if err := s.keepPending(ctx, l); err != nil {
+	if err := o.keepPending(ctx, l); err != nil {
 		return err
 	}
-	if err := s.keepUnfinishedCleanup(ctx); err != nil {
+	if err := o.keepUnfinishedCleanup(ctx); err != nil {
 		return err
 	}
-	if err := s.planVersions(ctx, l, otherTrees); err != nil {
+	if err := o.planVersions(ctx, l, otherTrees); err != nil {
 		return err
 	}
-	if s.opts.GracePeriod > 0 && len(l.archived) > 0 {
-		s.archived = s.orphans.removeFunc(func(f result.OrphanFile) bool { return l.archived[tablepath.Parse(f.Path).Hash()] })
+	if o.opts.GracePeriod > 0 && len(l.archived) > 0 {
+		o.archived = o.orphans.removeFunc(func(f result.OrphanFile) bool { return l.archived[tablepath.Parse(f.Path).Hash()] })
 	}
 
-	s.orphans.sortIfShort()
-	s.planned = s.Remaining()
-	s.rep.Found = s.planned
-	for o := range s.orphans.all {
-		s.rep.FoundBytes += o.Bytes
+	o.orphans.sortIfShort()
+	o.planned = o.Remaining()
+	o.rep.Found = o.planned
+	for file := range o.orphans.all {
+		o.rep.FoundBytes += file.Bytes
 	}
-	if s.usage != nil {
-		s.countOrphans(l, otherTrees, others.Predecessors)
+	if o.usage != nil {
+		o.countOrphans(l, otherTrees, others.Predecessors)
 	}
 	switch {
-	case s.planned == 0 || s.isEstimate():
+	case o.planned == 0 || o.isEstimate():
 		return nil
 	case unlisted != "":
 		return otherNameError(unlisted)
 	}
-	return s.checkPlan(ctx, l, others.Predecessors)
+	return o.checkPlan(ctx, l, others.Predecessors)
 }
 
 // list collects the table's references and then lists its directories. In that order, every live file under the
 // roots should be listed. Files that are committed later are protected by the minimum age and by Recheck.
-func (s *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) {
-	roots, unlisted, err := orphanRoots(tbl, s.opts.Locations)
+func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) {
+	roots, unlisted, err := orphanRoots(tbl, o.opts.Locations)
 	if err != nil {
 		return nil, err
 	}
-	s.trash = trash.New(s.storage, tbl)
-	s.rep.Roots = roots
+	o.trash = trash.New(o.storage, tbl)
+	o.rep.Roots = roots
 
-	if s.refs, s.tbl, err = loadReferences(ctx, s.owner, tbl, roots); err != nil {
+	if o.refs, o.tbl, err = loadReferences(ctx, o.owner, tbl, roots); err != nil {
 		return nil, err
 	}
-	if err := s.refs.checkExtraLocations(s.tbl, s.opts.Locations); err != nil {
+	if err := o.refs.checkExtraLocations(o.tbl, o.opts.Locations); err != nil {
 		return nil, err
 	}
-	s.rep.Unlisted = s.refs.unlistedDirs(unlisted)
-	s.rep.References = len(s.refs.files)
+	o.rep.Unlisted = o.refs.unlistedDirs(unlisted)
+	o.rep.References = len(o.refs.files)
 
 	l := &listing{
-		roots: roots, refs: s.refs, minAge: s.opts.OlderThan, cutoff: s.opts.Cutoff, memoryLimit: s.opts.Memory / candidateMemoryDivisor,
-		trashDir: s.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(s.tbl.Metadata()), rep: s.rep, expiring: s.opts.Expiring, usage: s.usage,
-		pending: streams.NewPending(s.tbl, s.opts.StreamMaxAge, func(path string) { s.uncommitted[tablepath.Parse(path).Hash()] = true }),
+		roots: roots, refs: o.refs, minAge: o.opts.OlderThan, cutoff: o.opts.Cutoff, memoryLimit: o.opts.Memory / candidateMemoryDivisor,
+		trashDir: o.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(o.tbl.Metadata()), rep: o.rep, expiring: o.opts.Expiring, usage: o.usage,
+		pending: streams.NewPending(o.tbl, o.opts.StreamMaxAge, func(path string) { o.uncommitted[tablepath.Parse(path).Hash()] = true }),
 	}
-	s.log.Debug().Int("references", len(s.refs.files)).Strs("roots", roots).Msg("listing files")
-	return l, l.list(ctx, s.storage)
+	o.log.Debug().Int("references", len(o.refs.files)).Strs("roots", roots).Msg("listing files")
+	return l, l.list(ctx, o.storage)
 }
 
 // checkPlan runs the checks whose requests only a plan with files justifies. It stops on evidence of another
 // user or of incomplete references.
-func (s *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
-	neighbors, err := s.searchCatalog(ctx, predecessors, ownership.Nearest)
+func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
+	neighbors, err := o.searchCatalog(ctx, predecessors, ownership.Nearest)
 	if err != nil {
 		return err
 	}
 
-	if err := newGuestFiles(neighbors.Guests(s.tbl, l.roots)).checkOrphans(ctx, s.orphans); err != nil {
+	if err := newGuestFiles(neighbors.Guests(o.tbl, l.roots)).checkOrphans(ctx, o.orphans); err != nil {
 		return err
 	}
 
-	absent, err := l.absentOutsideRoots(ctx, s.storage)
+	absent, err := l.absentOutsideRoots(ctx, o.storage)
 	if err != nil {
 		return err
 	}
-	if _, err := s.checkAbsent(ctx, absent); err != nil {
+	if _, err := o.checkAbsent(ctx, absent); err != nil {
 		return err
 	}
 
 	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised.
-	_, pending, err := readPendingDeletes(ctx, s.tbl)
+	_, pending, err := readPendingDeletes(ctx, o.tbl)
 	if err != nil {
 		return err
 	}
 	for _, r := range pending {
-		if !s.opts.EmptyTrash {
-			s.opts.GracePeriod = max(s.opts.GracePeriod, r.GracePeriod)
+		if !o.opts.EmptyTrash {
+			o.opts.GracePeriod = max(o.opts.GracePeriod, r.GracePeriod)
 		}
 	}
 
-	if err := s.checkOrphanRatio(l); err != nil {
+	if err := o.checkOrphanRatio(l); err != nil {
 		return err
 	}
-	s.history = newRefHistory(l.metadataReads())
-	return s.history.checkLostRefs(ctx, s.tbl, s.storage, s.opts.AcceptLostRefs)
+	o.history = newRefHistory(l.metadataReads())
+	return o.history.checkLostRefs(ctx, o.tbl, o.storage, o.opts.AcceptLostRefs)
 }
 
 // checkOrphanRatio stops the step if the ratio of orphans suggests a mistake, such as a wrong location or a
 // catalog that lost snapshots. A dry run stops too, but lists the files. A healthy table can have any ratio,
 // so the default limit applies only to deletes that cannot be undone.
-func (s *Orphans) checkOrphanRatio(l *listing) error {
-	if s.opts.MaxRatio == 0 && s.opts.GracePeriod > 0 {
+func (o *Orphans) checkOrphanRatio(l *listing) error {
+	if o.opts.MaxRatio == 0 && o.opts.GracePeriod > 0 {
 		return nil
 	}
 
-	maxRatio := cmp.Or(s.opts.MaxRatio, 0.5)
+	maxRatio := cmp.Or(o.opts.MaxRatio, 0.5)
 	orphans := make([]int, len(l.roots))
-	for o := range s.orphans.all {
-		if metadatafile.IsName(o.Path) {
+	for file := range o.orphans.all {
+		if metadatafile.IsName(file.Path) {
 			continue // Old metadata files often outnumber all other files of a healthy table.
 		}
-		if i := slices.IndexFunc(l.roots, func(root string) bool { return tablepath.IsUnderAny(o.Path, []string{root}) }); i >= 0 {
+		if i := slices.IndexFunc(l.roots, func(root string) bool { return tablepath.IsUnderAny(file.Path, []string{root}) }); i >= 0 {
 			orphans[i]++
 		}
 	}
@@ -323,8 +323,8 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 		exceedsRatio := float64(n) > maxRatio*float64(l.perRoot[i])
 		if n >= ratioCheckMinOrphans && exceedsRatio {
 			advice := "review them with compactor orphans --dry-run"
-			if s.opts.DryRun {
-				s.List()
+			if o.opts.DryRun {
+				o.List()
 				advice = "a real run would delete nothing; review the listed files"
 			}
 			return fmt.Errorf("%d of %d files in %s look like orphans, which exceeds the ratio limit of %g: "+
@@ -336,34 +336,34 @@ func (s *Orphans) checkOrphanRatio(l *listing) error {
 
 // keepUnfinishedCleanup keeps manifests and manifest lists until an expiration has finished its cleanup, if the table may have
 // files outside the roots. Only those manifests lead to such files, so they would otherwise stay forever.
-func (s *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
-	if s.orphans.count == 0 || len(s.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
+func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
+	if o.orphans.count == 0 || len(o.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
 		return nil
 	}
-	_, pending, err := readPendingDeletes(ctx, s.tbl)
+	_, pending, err := readPendingDeletes(ctx, o.tbl)
 	isUnfinished := func(r *pendingDelete) bool {
-		return len(r.Snapshots) > 0 && r.TableUUID == catalog.IdentityOf(s.tbl).UUID()
+		return len(r.Snapshots) > 0 && r.TableUUID == catalog.IdentityOf(o.tbl).UUID()
 	}
 	if err != nil || !slices.ContainsFunc(pending, isUnfinished) {
 		return err
 	}
 
-	if kept := s.orphans.removeFunc(func(f result.OrphanFile) bool { return avrofile.HasExtension(f.Path) }); kept > 0 {
-		s.notes = append(s.notes, "kept "+textfmt.Count(kept, "unreferenced Avro file")+" until the next expiration has finished its cleanup")
+	if kept := o.orphans.removeFunc(func(f result.OrphanFile) bool { return avrofile.HasExtension(f.Path) }); kept > 0 {
+		o.notes = append(o.notes, "kept "+textfmt.Count(kept, "unreferenced Avro file")+" until the next expiration has finished its cleanup")
 	}
 	return nil
 }
 
 // keepPending removes the files of pending commits from the plan.
-func (s *Orphans) keepPending(ctx context.Context, l *listing) error {
-	if s.orphans.count == 0 {
+func (o *Orphans) keepPending(ctx context.Context, l *listing) error {
+	if o.orphans.count == 0 {
 		return nil
 	}
-	if err := l.pending.Resolve(ctx, s.storage, l.roots); err != nil {
+	if err := l.pending.Resolve(ctx, o.storage, l.roots); err != nil {
 		return fmt.Errorf("find the files that Flink has checkpointed but not committed: %w; nothing was deleted; %s", err, streams.OverrideAdvice)
 	}
-	if len(s.uncommitted) > 0 {
-		s.rep.Kept.Uncommitted = s.orphans.removeFunc(func(f result.OrphanFile) bool { return s.uncommitted[tablepath.Parse(f.Path).Hash()] })
+	if len(o.uncommitted) > 0 {
+		o.rep.Kept.Uncommitted = o.orphans.removeFunc(func(f result.OrphanFile) bool { return o.uncommitted[tablepath.Parse(f.Path).Hash()] })
 	}
 	return nil
 }

@@ -73,20 +73,20 @@ func otherNameError(path string) error {
 // snapshots lack files, as after a repair, nobody needs to act. That is only a note.
 //
 // It returns a file that exists although it was absent, such as one behind a symbolic link, or "".
-func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]bool) (unlisted string, _ error) {
+func (o *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]bool) (unlisted string, _ error) {
 	if len(absent) == 0 {
 		return "", nil
 	}
 
 	// A concurrent expiration may have deleted the files. They are lost only if the table references them both
 	// before and after the listing.
-	current, err := s.owner.Reload(ctx)
+	current, err := o.owner.Reload(ctx)
 	if err != nil {
 		return "", err
 	}
 	name := textfmt.ShellQuote(tablename.Of(current))
 
-	inHeads, err := s.findLost(ctx, history.Heads(current.Metadata()), absent)
+	inHeads, err := o.findLost(ctx, history.Heads(current.Metadata()), absent)
 	if err != nil {
 		return "", err
 	}
@@ -95,9 +95,9 @@ func (s *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 			textfmt.Count(inHeads.count, "live file"), inHeads.example, name))
 	}
 
-	inHistory, err := s.findLost(ctx, current.Metadata().Snapshots(), absent)
+	inHistory, err := o.findLost(ctx, current.Metadata().Snapshots(), absent)
 	if inHistory.example != "" {
-		s.notes = append(s.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; run compactor check %s --all-snapshots",
+		o.notes = append(o.notes, fmt.Sprintf("older snapshots are missing %s, such as %s; run compactor check %s --all-snapshots",
 			textfmt.Count(inHistory.count, "file"), inHistory.example, name))
 	}
 	return cmp.Or(inHeads.unlisted, inHistory.unlisted), err
@@ -111,10 +111,10 @@ type lostFiles struct {
 }
 
 // findLost takes the files that the snapshots need out of absent, and looks up the first of them.
-func (s *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, absent map[tablepath.Hash]bool) (lost lostFiles, _ error) {
+func (o *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, absent map[tablepath.Hash]bool) (lost lostFiles, _ error) {
 	var mu sync.Mutex
 	var sample []string
-	reader := manifest.Reader{Storage: s.storage, IgnoreMissing: true}.PathsOnly()
+	reader := manifest.Reader{Storage: o.storage, IgnoreMissing: true}.PathsOnly()
 	err := visitFiles(ctx, reader, snapshots, newReferences(nil).markVisited, func(path string, live bool) {
 		h := tablepath.Parse(path).Hash()
 		mu.Lock()
@@ -128,10 +128,10 @@ func (s *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, abse
 		}
 	})
 	if err != nil {
-		return lost, fmt.Errorf("read references of %s after the listing: %w", tablename.Of(s.tbl), err)
+		return lost, fmt.Errorf("read references of %s after the listing: %w", tablename.Of(o.tbl), err)
 	}
 
-	existing, err := filterExisting(ctx, s.storage, sample)
+	existing, err := filterExisting(ctx, o.storage, sample)
 	if err != nil {
 		return lost, err
 	}

@@ -31,14 +31,14 @@ func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 }
 
 // keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create.
-func (s *Orphans) keepOtherFiles(tbl *table.Table) {
-	if s.opts.IncludeOtherFiles {
+func (o *Orphans) keepOtherFiles(tbl *table.Table) {
+	if o.opts.IncludeOtherFiles {
 		return
 	}
 
-	rep := s.rep
-	isIcebergFile := icebergFiles(tbl, s.opts.Locations)
-	rep.Kept.OtherFiles = s.orphans.removeFunc(func(f result.OrphanFile) bool {
+	rep := o.rep
+	isIcebergFile := icebergFiles(tbl, o.opts.Locations)
+	rep.Kept.OtherFiles = o.orphans.removeFunc(func(f result.OrphanFile) bool {
 		if isIcebergFile(f.Path) {
 			return false
 		}

@@ -44,18 +44,18 @@ func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metada
 
 // planPredecessors adds the metadata files of dropped tables to the plan, which already has their other files. If
 // neither the operator nor the policy gives such a table up, it takes its files out of the plan and reports their size.
-func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
+func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
 	// Only a fresh search without gaps shows that a table was dropped and not renamed. It loads every table, so it
 	// comes last: the run's index is enough to show that files must stay.
 	isIdle := func(p *ownership.Predecessor) bool { return l.isOld(p.Metadata[0]) }
 	hasDeclared := slices.ContainsFunc(predecessors, func(p *ownership.Predecessor) bool { return p.IsDeclared })
 	hasGaps := false
-	if mayTrash := hasDeclared || (s.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle)); mayTrash && !s.isEstimate() {
+	if mayTrash := hasDeclared || (o.opts.TrashDroppedTables && slices.ContainsFunc(predecessors, isIdle)); mayTrash && !o.isEstimate() {
 		for _, scope := range []ownership.Scope{ownership.Nearest, ownership.Complete, ownership.Fresh} {
 			if scope == ownership.Fresh && hasGaps && !hasDeclared {
 				break
 			}
-			neighbors, err := s.searchCatalog(ctx, predecessors, scope)
+			neighbors, err := o.searchCatalog(ctx, predecessors, scope)
 			if err != nil {
 				return err
 			}
@@ -66,12 +66,12 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	var kept result.DroppedTables
 	var versions []*metadatafile.Outline
 	for _, p := range predecessors {
-		isDropped := p.IsDeclared || (s.opts.TrashDroppedTables && isIdle(p) && !hasGaps)
+		isDropped := p.IsDeclared || (o.opts.TrashDroppedTables && isIdle(p) && !hasGaps)
 		if p.IsEmpty && !isDropped {
 			continue // Its metadata file stays, because a catalog may point at it.
 		}
 		if isDropped {
-			s.addMetadataFiles(l, p.Metadata)
+			o.addMetadataFiles(l, p.Metadata)
 			continue
 		}
 
@@ -85,11 +85,11 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 		return nil
 	}
 
-	command := ownership.DroppedTablesCommand(s.tbl, kept.UUIDs)
-	protected, err := filesOfVersions(ctx, s.storage, versions, nil)
+	command := ownership.DroppedTablesCommand(o.tbl, kept.UUIDs)
+	protected, err := filesOfVersions(ctx, o.storage, versions, nil)
 	if errors.Is(err, manifest.ErrCorrupt) {
 		return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: an earlier table in %s has a corrupt manifest, "+
-			"so its files cannot be distinguished from orphans; if it was permanently dropped, run: %s: %w", s.tbl.Location(), command, outcome.ErrSkipped))
+			"so its files cannot be distinguished from orphans; if it was permanently dropped, run: %s: %w", o.tbl.Location(), command, outcome.ErrSkipped))
 	}
 	if err != nil {
 		return err
@@ -101,85 +101,85 @@ func (s *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 		}
 		return isKept
 	}
-	s.rep.Kept.OtherTables += s.orphans.removeFunc(keep)
+	o.rep.Kept.OtherTables += o.orphans.removeFunc(keep)
 	l.recent.removeFunc(keep)
 
 	advice := "to move the files of dropped tables to the trash, set orphans.trash_dropped_tables: true"
 	if hasGaps {
 		advice = "the catalog could not be searched completely; if they were dropped, run: " + command
-	} else if s.opts.TrashDroppedTables {
+	} else if o.opts.TrashDroppedTables {
 		advice = "those of dropped tables go to the trash once they are older than orphans.older_than"
 	}
-	s.rep.DroppedTables = &kept
-	s.notes = append(s.notes, fmt.Sprintf("kept %s (%s) of %s that had this location; %s",
+	o.rep.DroppedTables = &kept
+	o.notes = append(o.notes, fmt.Sprintf("kept %s (%s) of %s that had this location; %s",
 		textfmt.Count(kept.Files, "file"), textfmt.Bytes(kept.Bytes), textfmt.Count(len(kept.UUIDs), "dropped or renamed table"), advice))
 	return nil
 }
 
 // addMetadataFiles adds to the plan the dead metadata files that are old enough.
-func (s *Orphans) addMetadataFiles(l *listing, files []store.Object) {
+func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 	for _, file := range files {
 		if l.isOld(file) && tablepath.IsUnderAny(file.Path, l.roots) && !l.isHidden(path.Base(file.Path)) {
-			s.orphans.add(orphanFile(file))
-			s.rep.Kept.Metadata--
+			o.orphans.add(orphanFile(file))
+			o.rep.Kept.Metadata--
 		}
 	}
 }
 
 // planVersions checks storage for other catalog entries of this table. It adds the obsolete metadata files to the
 // plan, and takes the files of unresolved versions out of it. otherTrees are the directories of other tables.
-func (s *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
+func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
 	var versions []store.Object
 	for dir, inDir := range l.metadata {
 		if !tablepath.IsUnderAny(dir, otherTrees) {
 			versions = append(versions, inDir...)
 		}
 	}
-	if s.orphans.count == 0 && !slices.ContainsFunc(versions, l.isOld) {
+	if o.orphans.count == 0 && !slices.ContainsFunc(versions, l.isOld) {
 		return nil
 	}
-	verdict, err := s.owner.Check(ctx, s.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, VersionHintDirs: l.versionHintDirs})
+	verdict, err := o.owner.Check(ctx, o.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, VersionHintDirs: l.versionHintDirs})
 	if err != nil {
 		return err
 	}
 
 	// Old versions stay while a version is unresolved: the next run needs them to classify it.
 	if len(verdict.Unresolved) == 0 {
-		s.addMetadataFiles(l, slices.DeleteFunc(verdict.Obsolete, func(o store.Object) bool { return !tablepath.InMetadataDir(s.tbl, o.Path) }))
+		o.addMetadataFiles(l, slices.DeleteFunc(verdict.Obsolete, func(file store.Object) bool { return !tablepath.InMetadataDir(o.tbl, file.Path) }))
 		return nil
 	}
 
-	protected, err := filesOfVersions(ctx, s.storage, verdict.Unresolved, s.tbl.Metadata().Snapshots())
+	protected, err := filesOfVersions(ctx, o.storage, verdict.Unresolved, o.tbl.Metadata().Snapshots())
 	if err != nil {
 		return err
 	}
 	unresolved := verdict.UnresolvedFiles()
-	s.rep.Kept.OtherTables += s.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
-	s.rep.Skipped = append(s.rep.Skipped, planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(s.tbl, unresolved)})
+	o.rep.Kept.OtherTables += o.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
+	o.rep.Skipped = append(o.rep.Skipped, planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(o.tbl, unresolved)})
 	return nil
 }
 
 // searchCatalog returns ErrSkipped if the table has a second name, or if a predecessor is still in the catalog.
-func (s *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.Predecessor, scope ownership.Scope) (*ownership.Neighbors, error) {
-	neighbors, err := s.owner.Search(ctx, s.tbl, scope)
+func (o *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.Predecessor, scope ownership.Scope) (*ownership.Neighbors, error) {
+	neighbors, err := o.owner.Search(ctx, o.tbl, scope)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range predecessors {
 		if name := neighbors.NameOf(p.UUID); name != "" {
-			return nil, ownership.SharedLocationError(name, s.tbl.Location())
+			return nil, ownership.SharedLocationError(name, o.tbl.Location())
 		}
 	}
 	return neighbors, nil
 }
 
 // keepImported removes from the plan the files that were restored for another table, which had imported them.
-func (s *Orphans) keepImported(ctx context.Context) error {
-	if s.orphans.count == 0 {
+func (o *Orphans) keepImported(ctx context.Context) error {
+	if o.orphans.count == 0 {
 		return nil
 	}
 	var users map[string]string
-	record := records.Open(s.storage, s.tbl.Location(), records.Imported)
+	record := records.Open(o.storage, o.tbl.Location(), records.Imported)
 	if err := record.Read(ctx, &users); err != nil {
 		return fmt.Errorf("find the files that other tables have imported: %w; nothing was deleted", err)
 	}
@@ -187,10 +187,10 @@ func (s *Orphans) keepImported(ctx context.Context) error {
 		return nil
 	}
 
-	kept := s.orphans.removeFunc(func(f result.OrphanFile) bool { return users[tablepath.Canonical(f.Path)] != "" })
+	kept := o.orphans.removeFunc(func(f result.OrphanFile) bool { return users[tablepath.Canonical(f.Path)] != "" })
 	if kept > 0 {
 		names := strings.Join(slices.Compact(slices.Sorted(maps.Values(users))), ", ")
-		s.notes = append(s.notes, fmt.Sprintf("kept %s imported by %s; once no snapshot there needs them, delete %s", textfmt.Count(kept, "file"), names, record.Path()))
+		o.notes = append(o.notes, fmt.Sprintf("kept %s imported by %s; once no snapshot there needs them, delete %s", textfmt.Count(kept, "file"), names, record.Path()))
 	}
 	return nil
 }

@@ -23,21 +23,21 @@ import (
 
 // Measure is like Find, and also sets the Usage of the counts. It lists the table even if deletes are forbidden.
 // head, which may be nil, is the snapshot whose files count as live data.
-func (s *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Snapshot) (err error) {
-	forbidden := s.openForDelete(ctx, tbl)
-	if s.storage, err = tableio.Open(ctx, tbl); err == nil {
-		s.usage, err = newUsageTally(ctx, s.storage, tbl, head)
+func (o *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Snapshot) (err error) {
+	forbidden := o.openForDelete(ctx, tbl)
+	if o.storage, err = tableio.Open(ctx, tbl); err == nil {
+		o.usage, err = newUsageTally(ctx, o.storage, tbl, head)
 	}
 	if err == nil {
-		err = s.search(ctx, tbl)
+		err = o.search(ctx, tbl)
 	}
 
-	if u := s.rep.Usage; u != nil {
+	if u := o.rep.Usage; u != nil {
 		if err != nil {
 			u.Orphans = 0 // The unreferenced files may be in use.
 		}
 		u.Orphans += u.Expiring
-		if dropped := s.rep.DroppedTables; dropped != nil {
+		if dropped := o.rep.DroppedTables; dropped != nil {
 			u.DroppedTables = dropped.Bytes
 		}
 		u.Other = u.Total - u.LiveData - u.History - u.Metadata - u.Trash - u.Orphans - u.DroppedTables
@@ -101,17 +101,17 @@ func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
 }
 
 // countOrphans adds to the usage the planned files, and the files that are still too recent for the plan.
-func (s *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) {
+func (o *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) {
 	add := func(bytes int64) {
-		s.usage.OrphanFiles++
-		s.usage.Orphans += bytes
+		o.usage.OrphanFiles++
+		o.usage.Orphans += bytes
 	}
-	for f := range s.orphans.all {
+	for f := range o.orphans.all {
 		if !metadatafile.IsName(f.Path) {
 			add(f.Bytes)
 		}
 	}
-	isIcebergFile := icebergFiles(s.tbl, s.opts.Locations)
+	isIcebergFile := icebergFiles(o.tbl, o.opts.Locations)
 	for f := range l.recent.all {
 		if isIcebergFile(f.Path) && !tablepath.IsUnderAny(f.Path, otherTrees) {
 			add(f.Bytes)
@@ -121,15 +121,15 @@ func (s *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*
 	// The listing has the unreferenced metadata files of all ages and all tables.
 	ofDroppedTable := map[string]bool{}
 	for _, p := range predecessors {
-		isKept := s.rep.DroppedTables != nil && slices.Contains(s.rep.DroppedTables.UUIDs, p.UUID)
-		for _, o := range p.Metadata {
-			ofDroppedTable[o.Path] = isKept
+		isKept := o.rep.DroppedTables != nil && slices.Contains(o.rep.DroppedTables.UUIDs, p.UUID)
+		for _, file := range p.Metadata {
+			ofDroppedTable[file.Path] = isKept
 		}
 	}
 	for _, objects := range l.metadata {
-		for _, o := range objects {
-			if !ofDroppedTable[o.Path] && !tablepath.IsUnderAny(o.Path, otherTrees) {
-				add(o.Size)
+		for _, file := range objects {
+			if !ofDroppedTable[file.Path] && !tablepath.IsUnderAny(file.Path, otherTrees) {
+				add(file.Size)
 			}
 		}
 	}

@@ -112,21 +112,21 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 }
 
 // specNote describes the data files that have an older partition spec, or returns "".
-func (t *healthCollector) specNote() string {
-	if t.Data.OlderSpecFiles == 0 {
+func (c *healthCollector) specNote() string {
+	if c.Data.OlderSpecFiles == 0 {
 		return ""
 	}
 	return fmt.Sprintf("an older partition spec applies to %s; compact --rewrite-all moves files to the current spec, "+
-		"which multiplies them if it has more partitions", textfmt.Count(t.Data.OlderSpecFiles, "data file"))
+		"which multiplies them if it has more partitions", textfmt.Count(c.Data.OlderSpecFiles, "data file"))
 }
 
 // positionsNote returns advice on position delete files that slow queries, or "".
-func (t *healthCollector) positionsNote() string {
+func (c *healthCollector) positionsNote() string {
 	const problem = "position delete files slow queries, and can make scans in DuckDB 5 to 10 times slower; "
 	switch {
-	case t.opts.Where != "" || !t.cost.HasSlowPositions(): // A condition limits the rows, but not the deletes.
+	case c.opts.Where != "" || !c.cost.HasSlowPositions(): // A condition limits the rows, but not the deletes.
 		return ""
-	case t.meta.Version() >= 3:
+	case c.meta.Version() >= 3:
 		return problem + "turn them into deletion vectors with compact --rewrite-deletes"
 	default:
 		return problem + "upgrade to format version 3 if all readers support deletion vectors, or lower compact.delete_ratio_threshold"
@@ -134,7 +134,7 @@ func (t *healthCollector) positionsNote() string {
 }
 
 // addSnapshot counts every live entry of the current snapshot.
-func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) error {
+func (c *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) error {
 	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, tbl.CurrentSnapshot())
 	if err != nil {
 		return err
@@ -143,34 +143,34 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	if err != nil {
 		return err
 	}
-	t.Manifests.Corrupt = len(corrupt)
+	c.Manifests.Corrupt = len(corrupt)
 	for _, path := range slices.Sorted(maps.Keys(corrupt))[:min(len(corrupt), maxListed)] {
-		t.Manifests.Worst = append(t.Manifests.Worst, CorruptManifest{Manifest: path, Reason: corrupt[path]})
+		c.Manifests.Worst = append(c.Manifests.Worst, CorruptManifest{Manifest: path, Reason: corrupt[path]})
 	}
 
-	if t.opts.Where != "" {
-		condition, err := filter.Parse(t.opts.Where, tbl.Schema(), t.opts.Now)
+	if c.opts.Where != "" {
+		condition, err := filter.Parse(c.opts.Where, tbl.Schema(), c.opts.Now)
 		if err != nil {
-			return fmt.Errorf("where %q: %w", t.opts.Where, err)
+			return fmt.Errorf("where %q: %w", c.opts.Where, err)
 		}
-		if t.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
+		if c.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
 			return err
 		}
 	}
 
-	t.storage.addOlderSnapshots(ctx, tbl, manifests, t.opts)
-	reader.Bounds = t.overlap != nil
-	t.sample = newOverlapSample(manifests, t.opts.Memory)
-	specs := manifest.NewSpecs(t.meta)
+	c.storage.addOlderSnapshots(ctx, tbl, manifests, c.opts)
+	reader.Bounds = c.overlap != nil
+	c.sample = newOverlapSample(manifests, c.opts.Memory)
+	specs := manifest.NewSpecs(c.meta)
 	keys := make([]partition.Keys, len(manifests))
 	for i, m := range manifests {
-		t.Manifests.Count++
-		t.Manifests.Bytes += m.Length()
+		c.Manifests.Count++
+		c.Manifests.Bytes += m.Length()
 		if m.ManifestContent() == iceberg.ManifestContentDeletes {
-			t.Manifests.DeleteCount++
+			c.Manifests.DeleteCount++
 		}
-		if m.Length() < t.opts.ManifestSize*smallPercent/100 {
-			t.Manifests.Small++
+		if m.Length() < c.opts.ManifestSize*smallPercent/100 {
+			c.Manifests.Small++
 		}
 
 		spec, found := specs[int(m.PartitionSpecID())]
@@ -180,8 +180,8 @@ func (t *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 		keys[i].Spec = spec.PartitionSpec
 	}
 	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
-		t.storage.addWritten(manifests[i], e)
-		t.addEntry(&keys[i], e.DataFile())
+		c.storage.addWritten(manifests[i], e)
+		c.addEntry(&keys[i], e.DataFile())
 	})
 }
 
@@ -218,80 +218,80 @@ type partitionTally struct {
 }
 
 // addEntry counts one live file.
-func (t *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
-	t.storage.addLive(df)
-	if t.matching != nil && df.ContentType() == iceberg.EntryContentData && !t.matching.Contains(df.FilePath()) {
+func (c *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
+	c.storage.addLive(df)
+	if c.matching != nil && df.ContentType() == iceberg.EntryContentData && !c.matching.Contains(df.FilePath()) {
 		return
 	}
 	key := strconv.Itoa(keys.Spec.ID()) + "/" + keys.Of(df)
 
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.cost.Add(df)
-	if cost, isTracked := t.costs[key]; isTracked || len(t.costs) < maxPartitions {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cost.Add(df)
+	if cost, isTracked := c.costs[key]; isTracked || len(c.costs) < maxPartitions {
 		cost.Add(df)
-		t.costs[key] = cost
+		c.costs[key] = cost
 	}
 
 	switch df.ContentType() {
 	case iceberg.EntryContentData:
-		t.addDataFile(key, keys.Spec, df)
-		if t.overlap != nil && t.sample.admit(key) {
-			t.overlap.Add(df)
+		c.addDataFile(key, keys.Spec, df)
+		if c.overlap != nil && c.sample.admit(key) {
+			c.overlap.Add(df)
 		}
 	case iceberg.EntryContentEqDeletes:
-		t.Deletes.EqualityFiles++
-		t.Deletes.EqualityRecords += df.Count()
+		c.Deletes.EqualityFiles++
+		c.Deletes.EqualityRecords += df.Count()
 	default:
-		t.Deletes.Rows += df.Count()
+		c.Deletes.Rows += df.Count()
 		if table.IsDeletionVector(manifest.Canonical(df)) {
-			t.Deletes.Vectors++
+			c.Deletes.Vectors++
 		} else {
-			t.Deletes.PositionFiles++
+			c.Deletes.PositionFiles++
 		}
 	}
 }
 
-func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df iceberg.DataFile) {
+func (c *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df iceberg.DataFile) {
 	size := df.FileSizeBytes()
-	small := size < t.opts.MinFileSize
-	sizes := planner.Options{TargetFileSize: t.opts.TargetFileSize, MinFileSize: t.opts.MinFileSize, RequireGain: t.opts.RequireGain}
-	t.Data.Files++
-	t.Data.Bytes += size
-	t.Data.Rows += df.Count()
+	small := size < c.opts.MinFileSize
+	sizes := planner.Options{TargetFileSize: c.opts.TargetFileSize, MinFileSize: c.opts.MinFileSize, RequireGain: c.opts.RequireGain}
+	c.Data.Files++
+	c.Data.Bytes += size
+	c.Data.Rows += df.Count()
 	if small {
-		t.Data.SmallFiles++
-		t.Data.SmallBytes += size
+		c.Data.SmallFiles++
+		c.Data.SmallBytes += size
 	}
-	if sizes.IsMedium(df, t.sorting) {
-		t.Data.MediumFiles++
+	if sizes.IsMedium(df, c.sorting) {
+		c.Data.MediumFiles++
 	}
-	if spec.ID() != t.meta.DefaultPartitionSpec() {
-		t.Data.OlderSpecFiles++
+	if spec.ID() != c.meta.DefaultPartitionSpec() {
+		c.Data.OlderSpecFiles++
 	}
-	if size > t.opts.MaxFileSize {
-		t.Data.LargeFiles++
+	if size > c.opts.MaxFileSize {
+		c.Data.LargeFiles++
 	}
-	if id := df.SortOrderID(); id != nil && *id != 0 && *id == t.meta.DefaultSortOrder() {
-		t.Sort.SortedFiles++
+	if id := df.SortOrderID(); id != nil && *id != 0 && *id == c.meta.DefaultSortOrder() {
+		c.Sort.SortedFiles++
 	}
 
-	for i := range t.Sizes {
-		if b := &t.Sizes[i]; b.To == 0 || size < b.To {
+	for i := range c.Sizes {
+		if b := &c.Sizes[i]; b.To == 0 || size < b.To {
 			b.Files++
 			b.Bytes += size
 			break
 		}
 	}
 
-	p := t.partitions[key]
-	if p == nil && len(t.partitions) == maxPartitions {
-		t.Partitions.UnattributedFiles++
+	p := c.partitions[key]
+	if p == nil && len(c.partitions) == maxPartitions {
+		c.Partitions.UnattributedFiles++
 		return
 	}
 	if p == nil {
-		p = &partitionTally{Partition: Partition{Name: partition.Name(spec, t.schema, df)}}
-		t.partitions[key] = p
+		p = &partitionTally{Partition: Partition{Name: partition.Name(spec, c.schema, df)}}
+		c.partitions[key] = p
 	}
 	p.Files++
 	p.Bytes += size
@@ -305,49 +305,49 @@ func (t *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 }
 
 // finish computes the values that derive from the totals.
-func (t *healthCollector) finish() {
-	if t.Data.Rows > 0 {
-		t.Deletes.Ratio = float64(t.Deletes.Rows) / float64(t.Data.Rows)
-		t.Deletes.EstimatedRatio = min(1, float64(t.Deletes.Rows+t.Deletes.EqualityRecords)/float64(t.Data.Rows))
+func (c *healthCollector) finish() {
+	if c.Data.Rows > 0 {
+		c.Deletes.Ratio = float64(c.Deletes.Rows) / float64(c.Data.Rows)
+		c.Deletes.EstimatedRatio = min(1, float64(c.Deletes.Rows+c.Deletes.EqualityRecords)/float64(c.Data.Rows))
 	}
-	t.Manifests.Target = t.opts.ManifestSize
+	c.Manifests.Target = c.opts.ManifestSize
 
-	t.Sort.OrderID = t.meta.DefaultSortOrder()
-	if order, err := rowsort.FromTable(t.meta.SortOrder(), t.meta.CurrentSchema()); err != nil {
-		t.Sort.Order = err.Error()
+	c.Sort.OrderID = c.meta.DefaultSortOrder()
+	if order, err := rowsort.FromTable(c.meta.SortOrder(), c.meta.CurrentSchema()); err != nil {
+		c.Sort.Order = err.Error()
 	} else {
-		t.Sort.Order = order.String()
+		c.Sort.Order = order.String()
 	}
-	t.Sort.Overlap = t.overlap.Depths()
-	if len(t.Sort.Overlap) > 0 && t.sample.files < t.Data.Files {
-		t.Sort.SampledFiles = t.sample.files
+	c.Sort.Overlap = c.overlap.Depths()
+	if len(c.Sort.Overlap) > 0 && c.sample.files < c.Data.Files {
+		c.Sort.SampledFiles = c.sample.files
 	}
 
 	// A rewrite leaves at least one file in each partition, and deletes without a partition slow them all.
-	current, _ := t.cost.Scan(t.opts.TargetFileSize)
+	current, _ := c.cost.Scan(c.opts.TargetFileSize)
 	fresh := 0.0
-	for key, p := range t.partitions {
-		before, after := t.costs[key].Scan(t.opts.TargetFileSize)
+	for key, p := range c.partitions {
+		before, after := c.costs[key].Scan(c.opts.TargetFileSize)
 		p.ScanCost = costRatio(before, after)
 		fresh += after
 	}
-	if t.opts.Where == "" && t.Partitions.UnattributedFiles == 0 && fresh > 0 {
-		t.ScanCost = costRatio(current, fresh)
+	if c.opts.Where == "" && c.Partitions.UnattributedFiles == 0 && fresh > 0 {
+		c.ScanCost = costRatio(current, fresh)
 	}
 
-	t.Partitions.Count, t.Partitions.Worst = len(t.partitions), t.worstPartitions()
+	c.Partitions.Count, c.Partitions.Worst = len(c.partitions), c.worstPartitions()
 	var saved, rewritten int64
-	for _, p := range t.partitions {
+	for _, p := range c.partitions {
 		files, bytes := p.tiers.Mergeable()
-		if after := (bytes + t.opts.TargetFileSize - 1) / t.opts.TargetFileSize; files >= int64(t.opts.MinInputFiles) && after < files {
+		if after := (bytes + c.opts.TargetFileSize - 1) / c.opts.TargetFileSize; files >= int64(c.opts.MinInputFiles) && after < files {
 			saved = saved + files - max(1, after)
 			rewritten += bytes
 		}
 	}
-	deletes := t.Deletes.PositionFiles + t.Deletes.Vectors + t.Deletes.EqualityFiles
-	requests := t.Data.Files + deletes + int64(t.Manifests.Count)
-	t.Compaction = CompactionEstimate{
-		FilesBefore: t.Data.Files, FilesAfter: t.Data.Files - saved, RequestsBefore: requests, RequestsAfter: requests - saved, Bytes: rewritten,
+	deletes := c.Deletes.PositionFiles + c.Deletes.Vectors + c.Deletes.EqualityFiles
+	requests := c.Data.Files + deletes + int64(c.Manifests.Count)
+	c.Compaction = CompactionEstimate{
+		FilesBefore: c.Data.Files, FilesAfter: c.Data.Files - saved, RequestsBefore: requests, RequestsAfter: requests - saved, Bytes: rewritten,
 	}
 }
 
@@ -357,9 +357,9 @@ func costRatio(current, fresh float64) float64 {
 }
 
 // worstPartitions returns the partitions with the highest scan cost, breaking ties by their small files.
-func (t *healthCollector) worstPartitions() []Partition {
-	out := make([]Partition, 0, len(t.partitions))
-	for _, p := range t.partitions {
+func (c *healthCollector) worstPartitions() []Partition {
+	out := make([]Partition, 0, len(c.partitions))
+	for _, p := range c.partitions {
 		out = append(out, p.Partition)
 	}
 	slices.SortFunc(out, func(a, b Partition) int {

@@ -186,7 +186,7 @@ func (h Health) writeSteps(p *textLayout) {
 }
 
 // HasOtherWait reports whether work is postponed for another reason than Reason.
-func (v StepPrediction) HasOtherWait() bool { return !strings.Contains(v.Reason, v.Postponed) }
+func (p StepPrediction) HasOtherWait() bool { return !strings.Contains(p.Reason, p.Postponed) }
 
 // Waits returns the distinct reasons for which steps are postponed.
 func (h Health) Waits() (reasons []string) {
@@ -314,14 +314,14 @@ func (o *Orphans) describe() string {
 }
 
 // Summary names a step that is due, is postponed or would fail. It returns "" for any other step.
-func (v StepPrediction) Summary() string {
+func (p StepPrediction) Summary() string {
 	switch {
-	case v.Postponed != "":
-		return v.Step + " postponed"
-	case v.Fails:
-		return v.Step + " fails"
-	case v.Due:
-		return v.Step
+	case p.Postponed != "":
+		return p.Step + " postponed"
+	case p.Fails:
+		return p.Step + " fails"
+	case p.Due:
+		return p.Step
 	default:
 		return ""
 	}

@@ -52,35 +52,35 @@ type textLayout struct {
 	rows []row
 }
 
-func (s *textLayout) addLine(label, format string, args ...any) {
-	s.rows = append(s.rows, row{label: label, text: fmt.Sprintf(format, args...)})
+func (l *textLayout) addLine(label, format string, args ...any) {
+	l.rows = append(l.rows, row{label: label, text: fmt.Sprintf(format, args...)})
 }
 
 // addBar adds a chart row whose bar is n/largest of the full width.
-func (s *textLayout) addBar(label string, n, largest int64, text, short string) *row {
-	s.rows = append(s.rows, row{label: label, text: text, short: short, ratio: float64(n) / float64(max(1, largest)), bar: true})
-	return &s.rows[len(s.rows)-1]
+func (l *textLayout) addBar(label string, n, largest int64, text, short string) *row {
+	l.rows = append(l.rows, row{label: label, text: text, short: short, ratio: float64(n) / float64(max(1, largest)), bar: true})
+	return &l.rows[len(l.rows)-1]
 }
 
-func (s *textLayout) write(w io.Writer, title string) error {
+func (l *textLayout) write(w io.Writer, title string) error {
 	var b strings.Builder
-	b.WriteString(s.colorize(styleTitle, tablename.Escape(title)) + "\n")
+	b.WriteString(l.colorize(styleTitle, tablename.Escape(title)) + "\n")
 
 	// Labels are as wide as the longest one, up to a third of the terminal width.
 	widest := 0
-	for _, r := range s.rows {
+	for _, r := range l.rows {
 		widest = max(widest, utf8.RuneCountInString(tablename.Escape(r.label)))
 	}
-	labels := min(widest, max(12, cmp.Or(s.opts.Width, 180)/3))
+	labels := min(widest, max(12, cmp.Or(l.opts.Width, 180)/3))
 
-	for _, r := range s.rows {
+	for _, r := range l.rows {
 		label := pad(elide(tablename.Escape(r.label), labels), labels)
 		width := 0
-		if s.opts.Width > 0 {
-			width = max(minTextWidth, s.opts.Width-labels-4)
+		if l.opts.Width > 0 {
+			width = max(minTextWidth, l.opts.Width-labels-4)
 		}
 		before := "  " + label + "  "
-		for _, part := range s.content(r, width) {
+		for _, part := range l.content(r, width) {
 			b.WriteString(before + part + "\n")
 			before = strings.Repeat(" ", labels+4)
 		}
@@ -92,11 +92,11 @@ func (s *textLayout) write(w io.Writer, title string) error {
 }
 
 // content returns the lines of the second column, fitted to width unless width is 0.
-func (s *textLayout) content(r row, width int) []string {
+func (l *textLayout) content(r row, width int) []string {
 	if !r.bar {
 		lines := textfmt.Wrap(tablename.Escape(r.text), width)
 		for i := range lines {
-			lines[i] = s.colorize(r.style, lines[i])
+			lines[i] = l.colorize(r.style, lines[i])
 		}
 		return lines
 	}
@@ -109,20 +109,20 @@ func (s *textLayout) content(r row, width int) []string {
 		}
 		length = min(barWidth, max(minBarWidth, width-utf8.RuneCountInString(text)-1))
 	}
-	drawn := s.renderBar(r.ratio, length)
+	drawn := l.renderBar(r.ratio, length)
 	if drawn != "" {
-		drawn = s.colorize(r.style, drawn) + " "
+		drawn = l.colorize(r.style, drawn) + " "
 	}
 	return []string{drawn + text}
 }
 
 // renderBar renders a bar. Any positive ratio gets at least one character.
-func (s *textLayout) renderBar(ratio float64, length int) string {
+func (l *textLayout) renderBar(ratio float64, length int) string {
 	if ratio <= 0 {
 		return ""
 	}
 	eighths := max(1, int(min(ratio, 1)*float64(8*length)+0.5))
-	if s.opts.Plain {
+	if l.opts.Plain {
 		return strings.Repeat("#", max(1, eighths/8))
 	}
 	out := strings.Repeat("█", eighths/8)
@@ -132,8 +132,8 @@ func (s *textLayout) renderBar(ratio float64, length int) string {
 	return out
 }
 
-func (s *textLayout) colorize(t style, text string) string {
-	if !s.opts.Color || t == styleNone || text == "" {
+func (l *textLayout) colorize(t style, text string) string {
+	if !l.opts.Color || t == styleNone || text == "" {
 		return text
 	}
 	return "\x1b[" + string(t) + "m" + text + "\x1b[0m"

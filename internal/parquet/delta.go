@@ -30,9 +30,9 @@ const (
 	Int64Bits IntBits = 64
 )
 
-// wrap truncates v to s bits and sign-extends the result.
-func (s IntBits) wrap(v int64) int64 {
-	if s == Int32Bits {
+// wrap truncates v to the width b and sign-extends the result.
+func (b IntBits) wrap(v int64) int64 {
+	if b == Int32Bits {
 		return int64(int32(v))
 	}
 	return v

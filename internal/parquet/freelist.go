@@ -11,21 +11,21 @@ type FreeList[T any] struct {
 }
 
 // Take removes and returns an item. It returns false if the list is empty.
-func (s *FreeList[T]) Take() (item T, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := len(s.free)
+func (l *FreeList[T]) Take() (item T, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := len(l.free)
 	if n == 0 {
 		return item, false
 	}
-	item = s.free[n-1]
-	s.free = s.free[:n-1]
+	item = l.free[n-1]
+	l.free = l.free[:n-1]
 	return item, true
 }
 
 // Put adds an item, which the caller must no longer use.
-func (s *FreeList[T]) Put(item T) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.free = append(s.free, item)
+func (l *FreeList[T]) Put(item T) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.free = append(l.free, item)
 }

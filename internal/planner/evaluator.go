@@ -44,38 +44,38 @@ type evaluator struct {
 }
 
 // evaluate returns a data file with its deletes, and the reasons to rewrite it.
-func (v *evaluator) evaluate(e *snapshot.Entry) (snapshot.File, mark, error) {
-	applied, err := v.snapshot.Deletes.ForFile(e)
+func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error) {
+	applied, err := e.snapshot.Deletes.ForFile(entry)
 	if err != nil {
 		return snapshot.File{}, mark{}, err
 	}
 
-	o := v.options
-	size := e.File.FileSizeBytes()
-	deleted := applied.DeletedRows(v.snapshot.ByPath)
-	deleteRatio := Ratio(deleted, e.File.Count())
-	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(e.File)}
+	o := e.options
+	size := entry.File.FileSizeBytes()
+	deleted := applied.DeletedRows(e.snapshot.ByPath)
+	deleteRatio := Ratio(deleted, entry.File.Count())
+	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(entry.File)}
 
-	v.highestRatio = max(v.highestRatio, deleteRatio)
+	e.highestRatio = max(e.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
-	backlog := applied.FileCount() > 0 && v.hasBacklog(e, applied)
+	backlog := applied.FileCount() > 0 && e.hasBacklog(entry, applied)
 	reachesRatio := deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
 	m.tooManyDeletes = tooMany || backlog || reachesRatio
 	if !m.tooManyDeletes && applied.FileCount() > 0 {
-		m.agedDeletes = v.backlog.includesForAge(e, deleteRatio) // hasBacklog has set the backlog.
+		m.agedDeletes = e.backlog.includesForAge(entry, deleteRatio) // hasBacklog has set the backlog.
 		m.tooManyDeletes = m.agedDeletes
 	}
 
-	m.lacksLayout = m.small && lacksOrder(e, v.sorting) && !v.hasOwnRange(e)
+	m.lacksLayout = m.small && lacksOrder(entry, e.sorting) && !e.hasOwnRange(entry)
 
 	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
 	// rewritten twice for its layout. A file without split offsets counts as one row group.
-	if v.properties[property.ColdFrontSortKey] != "" && !isOutput(e) {
+	if e.properties[property.ColdFrontSortKey] != "" && !isOutput(entry) {
 		m.lacksLayout = true
-		limit := int64(v.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
-		m.longRowGroups = limit > 0 && e.File.Count()/int64(max(1, len(e.File.SplitOffsets()))) > limit
+		limit := int64(e.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
+		m.longRowGroups = limit > 0 && entry.File.Count()/int64(max(1, len(entry.File.SplitOffsets()))) > limit
 	}
-	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, m, nil
+	return snapshot.File{Data: entry.File, SequenceNumber: entry.Sequence, FirstRowID: entry.File.FirstRowID(), Entry: entry, Applied: applied}, m, nil
 }
 
 // lacksOrder reports whether an order is declared that a writer's file is not known to have. Sorting it speeds up
@@ -88,39 +88,39 @@ func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
 
 // hasOwnRange reports whether a medium file overlaps none of the other medium and full-size files that writers have added to
 // its partition. Many writers sort without recording it. Lookups already skip such files, and a merge could only widen them.
-func (v *evaluator) hasOwnRange(e *snapshot.Entry) bool {
-	if v.options.hasWrongSize(e) || v.sorting.Keys[0].Curve != nil {
+func (e *evaluator) hasOwnRange(entry *snapshot.Entry) bool {
+	if e.options.hasWrongSize(entry) || e.sorting.Keys[0].Curve != nil {
 		return false
 	}
-	if v.disjoint == nil {
-		v.disjoint = make(map[*snapshot.Entry]bool)
-		for _, data := range v.snapshot.ByPartition() {
-			v.markDisjoint(slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
-				return len(e.Ranges) == 0 || isOutput(e) || v.options.hasWrongSize(e)
+	if e.disjoint == nil {
+		e.disjoint = make(map[*snapshot.Entry]bool)
+		for _, data := range e.snapshot.ByPartition() {
+			e.markDisjoint(slices.DeleteFunc(slices.Clone(data), func(entry *snapshot.Entry) bool {
+				return len(entry.Ranges) == 0 || isOutput(entry) || e.options.hasWrongSize(entry)
 			}))
 		}
 	}
-	return v.disjoint[e]
+	return e.disjoint[entry]
 }
 
 // markDisjoint marks the files whose range at most touches those of the others. A single file shows no order.
-func (v *evaluator) markDisjoint(files []*snapshot.Entry) {
+func (e *evaluator) markDisjoint(files []*snapshot.Entry) {
 	slices.SortFunc(files, func(a, b *snapshot.Entry) int {
 		return cmp.Or(cmp.Compare(a.Ranges[0].Low, b.Ranges[0].Low), cmp.Compare(a.Ranges[0].High, b.Ranges[0].High))
 	})
 	highest := ""
-	for i, e := range files {
-		r := e.Ranges[0]
+	for i, entry := range files {
+		r := entry.Ranges[0]
 		overlapsNext := i+1 < len(files) && files[i+1].Ranges[0].Low < r.High
-		v.disjoint[e] = len(files) > 1 && r.Low >= highest && !overlapsNext
+		e.disjoint[entry] = len(files) > 1 && r.Low >= highest && !overlapsNext
 		highest = max(highest, r.High)
 	}
 }
 
 // closestDeleteRatio returns the ratio of deleted rows that came closest to its threshold, and that threshold.
-func (v *evaluator) closestDeleteRatio() (ratio, threshold float64) {
-	ratio, threshold = v.highestRatio, v.options.DeleteRatioThreshold
-	if b := v.backlog; b != nil {
+func (e *evaluator) closestDeleteRatio() (ratio, threshold float64) {
+	ratio, threshold = e.highestRatio, e.options.DeleteRatioThreshold
+	if b := e.backlog; b != nil {
 		ratio = max(ratio, b.highestRatio)
 		if b.highestQuietRatio/quietDeleteRatio > ratio/threshold {
 			return b.highestQuietRatio, quietDeleteRatio
@@ -130,27 +130,27 @@ func (v *evaluator) closestDeleteRatio() (ratio, threshold float64) {
 }
 
 // isCandidate reports whether a file is selected regardless of its overlap with others.
-func (v *evaluator) isCandidate(e *snapshot.Entry, m mark) bool {
-	return v.options.RewriteAll || v.options.hasWrongSize(e) || (m.small && m.lacksLayout) || m.tooManyDeletes || m.longRowGroups
+func (e *evaluator) isCandidate(entry *snapshot.Entry, m mark) bool {
+	return e.options.RewriteAll || e.options.hasWrongSize(entry) || (m.small && m.lacksLayout) || m.tooManyDeletes || m.longRowGroups
 }
 
-func (v *evaluator) hasBacklog(e *snapshot.Entry, applied snapshot.Applied) bool {
-	if v.backlog == nil {
-		v.backlog = findBacklog(v.snapshot, v.options, v.addedAt, v.ages)
+func (e *evaluator) hasBacklog(entry *snapshot.Entry, applied snapshot.Applied) bool {
+	if e.backlog == nil {
+		e.backlog = findBacklog(e.snapshot, e.options, e.addedAt, e.ages)
 	}
-	return v.backlog.includes(e, applied)
+	return e.backlog.includes(entry, applied)
 }
 
 // wasWrittenRecently reports whether the partition of any of the files is younger than Options.MinPartitionIdle.
-func (v *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry) bool {
-	if v.options.MinPartitionIdle == 0 {
+func (e *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry) bool {
+	if e.options.MinPartitionIdle == 0 {
 		return false
 	}
-	if v.lastWrite == nil {
-		v.lastWrite = v.snapshot.LastWrites(tbl)
+	if e.lastWrite == nil {
+		e.lastWrite = e.snapshot.LastWrites(tbl)
 	}
-	return slices.ContainsFunc(files, func(e *snapshot.Entry) bool {
-		return v.options.Now.Sub(time.UnixMilli(v.lastWrite[e.Scope()])) < v.options.MinPartitionIdle
+	return slices.ContainsFunc(files, func(entry *snapshot.Entry) bool {
+		return e.options.Now.Sub(time.UnixMilli(e.lastWrite[entry.Scope()])) < e.options.MinPartitionIdle
 	})
 }
 
@@ -158,7 +158,7 @@ func (v *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry
 const maxFileRows = 1 << 40
 
 // skipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
-func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
+func (e *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 	switch {
 	case !support.IsReadableFormat(f.Data):
 		return support.FileLimitation(f.Data), fmt.Sprintf("%s data files cannot be read", f.Data.FileFormat())
@@ -166,17 +166,17 @@ func (v *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 		return outcome.LimitationEncryption, "encrypted data file"
 	case f.Data.FileSizeBytes() < 0 || f.Data.Count() < 0 || f.Data.Count() > maxFileRows:
 		return "", "its manifest entry has an impossible size or row count; run compactor check"
-	case v.snapshot.IsDuplicate(f.Data.FilePath()):
+	case e.snapshot.IsDuplicate(f.Data.FilePath()):
 		return "", reasonDuplicate
 	case f.Entry.Borrowed:
 		return "", "the deletes of the data file were not read"
 	}
 
-	if reason := v.specs.UnwritableReason(f.Entry.Spec()); reason != "" { // Removing the file rewrites its manifest.
+	if reason := e.specs.UnwritableReason(f.Entry.Spec()); reason != "" { // Removing the file rewrites its manifest.
 		return "", reason
 	}
 
-	if deleteFile := v.snapshot.CrossPartitionDelete(f.Data.FilePath()); deleteFile != "" {
+	if deleteFile := e.snapshot.CrossPartitionDelete(f.Data.FilePath()); deleteFile != "" {
 		return "", fmt.Sprintf("delete file %s references it from another partition: some readers apply it and some do not", deleteFile)
 	}
 	for _, d := range f.Applied.Entries() {

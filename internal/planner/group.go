@@ -339,5 +339,5 @@ type withDefaultSpec struct {
 	id int
 }
 
-func (m withDefaultSpec) DefaultPartitionSpec() int            { return m.id }
-func (m withDefaultSpec) PartitionSpec() iceberg.PartitionSpec { return *m.PartitionSpecByID(m.id) }
+func (s withDefaultSpec) DefaultPartitionSpec() int            { return s.id }
+func (s withDefaultSpec) PartitionSpec() iceberg.PartitionSpec { return *s.PartitionSpecByID(s.id) }

@@ -41,23 +41,23 @@ func newGrouper(tbl *table.Table, p *Plan) *grouper {
 }
 
 // run sets Groups, Skipped and Reason from the loaded snapshot.
-func (r *grouper) run() error {
-	p := r.plan
+func (g *grouper) run() error {
+	p := g.plan
 	var skipped Skips
-	partitions, err := r.collectCandidates(&skipped)
+	partitions, err := g.collectCandidates(&skipped)
 	if err != nil {
 		return err
 	}
 
-	for _, g := range partitions {
-		if p.Snapshot.UpsertsUse(g.SpecID) {
-			r.noteUpsertSpec(g.SpecID)
+	for _, group := range partitions {
+		if p.Snapshot.UpsertsUse(group.SpecID) {
+			g.noteUpsertSpec(group.SpecID)
 		}
 	}
 
 	active := 0
-	partitions = slices.DeleteFunc(partitions, func(g *Group) bool {
-		skip := r.isActive(g)
+	partitions = slices.DeleteFunc(partitions, func(group *Group) bool {
+		skip := g.isActive(group)
 		active += boolToInt(skip)
 		return skip
 	})
@@ -68,15 +68,15 @@ func (r *grouper) run() error {
 		runs, memoryBound := all.packPartition()
 		before := len(p.Groups)
 		for _, files := range runs {
-			g, worthwhile := all.subgroup(files)
+			group, worthwhile := all.subgroup(files)
 			if !worthwhile {
 				continue
 			}
-			if reason := cmp.Or(r.droppedColumnReason(g), r.options.memorySkipReason(g)); reason != "" {
-				skipped.addGroup(g, reason)
+			if reason := cmp.Or(g.droppedColumnReason(group), g.options.memorySkipReason(group)); reason != "" {
+				skipped.addGroup(group, reason)
 				continue
 			}
-			p.Groups = append(p.Groups, g)
+			p.Groups = append(p.Groups, group)
 		}
 
 		if groups := len(p.Groups) - before; groups > 1 && len(p.Request.Sorting.Keys) > 0 {
@@ -85,15 +85,15 @@ func (r *grouper) run() error {
 	}
 
 	found := len(p.Groups)
-	r.orderGroups()
+	g.orderGroups()
 	p.Skipped = skipped
-	if !r.options.RewriteAll && slices.ContainsFunc(p.Groups, Group.hasAgedDeletes) {
+	if !g.options.RewriteAll && slices.ContainsFunc(p.Groups, Group.hasAgedDeletes) {
 		p.Notes = append(p.Notes, agedDeletesNote)
 	}
 	if len(p.Groups) == 0 {
-		p.Reason = r.emptyReason(mostCandidates, active)
+		p.Reason = g.emptyReason(mostCandidates, active)
 		if found > 0 {
-			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (compact --max-files-to-rewrite)", textfmt.Count(r.options.MaxFiles, "data file"))
+			p.Reason = fmt.Sprintf("no group is worth rewriting within the limit of %s (compact --max-files-to-rewrite)", textfmt.Count(g.options.MaxFiles, "data file"))
 		}
 	}
 	return nil
@@ -101,9 +101,9 @@ func (r *grouper) run() error {
 
 // collectCandidates returns the candidate files in a deterministic order, with one group for each
 // set of files that may be rewritten together.
-func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
-	p, options := r.plan, r.options // A pointer into the grouper would keep the plan in memory.
-	schema := r.tbl.Schema()
+func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
+	p, options := g.plan, g.options // A pointer into the grouper would keep the plan in memory.
+	schema := g.tbl.Schema()
 	specs := p.files.specs
 	type groupKey struct {
 		spec    int
@@ -122,16 +122,16 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			return nil, err
 		}
 		selected := p.files.isCandidate(e, m)
-		keepsSpec := p.Snapshot.UpsertsUse(e.Spec()) || r.coarseSpecs[e.Spec()]
+		keepsSpec := p.Snapshot.UpsertsUse(e.Spec()) || g.coarseSpecs[e.Spec()]
 		oldSpec := e.Spec() != p.specID && !keepsSpec
 		hasOrder := len(p.Request.Sorting.Keys) > 0 || (isOutput(e) && p.Request.Observed[e.Scope()] != 0)
-		overlaps := !selected && r.options.MaxOverlap > 0 && hasOrder && !oldSpec
+		overlaps := !selected && g.options.MaxOverlap > 0 && hasOrder && !oldSpec
 		if (!selected && !overlaps) || !p.Snapshot.Matches(e) {
 			continue
 		}
 		limitation, reason := p.files.skipReason(f)
 		if reason == "" && selected {
-			reason = r.options.fileMemorySkipReason(f)
+			reason = g.options.fileMemorySkipReason(f)
 		}
 		if reason != "" {
 			if selected {
@@ -144,43 +144,43 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		if !oldSpec {
 			id.key = e.PartitionKey
 		}
-		g := groups[id]
-		if g == nil {
-			g = &Group{
+		group := groups[id]
+		if group == nil {
+			group = &Group{
 				SpecID: id.spec, Lineage: id.lineage, Sorting: p.Request.Sorting, key: id.key, oldSpec: oldSpec, keepsSpec: keepsSpec,
 				options: &options, marks: make(map[string]mark),
 			}
 			if !oldSpec {
-				g.Partition = partition.Name(specs[e.Spec()].PartitionSpec, schema, e.File)
+				group.Partition = partition.Name(specs[e.Spec()].PartitionSpec, schema, e.File)
 			}
-			groups[id] = g
-			out = append(out, g)
+			groups[id] = group
+			out = append(out, group)
 		}
 		if len(e.Ranges) > 0 {
 			m.span = e.Ranges[0]
 		}
-		g.marks[e.Path()] = m
+		group.marks[e.Path()] = m
 		if overlaps {
-			others[g] = append(others[g], f)
+			others[group] = append(others[group], f)
 		} else {
-			g.Files = append(g.Files, f)
+			group.Files = append(group.Files, f)
 		}
 	}
 
 	// Leave out the candidates that are too large for their tier, add the other files that overlap too deeply, and put
 	// the files in order.
 	partitions := sync.OnceValue(p.Snapshot.ByPartition)
-	for _, g := range slices.Clone(out) {
-		p.HeldBack.Add(g.pickTier(p.files.addedAt))
+	for _, group := range slices.Clone(out) {
+		p.HeldBack.Add(group.pickTier(p.files.addedAt))
 
 		var separate *Group
-		if len(g.Sorting.Keys) > 0 {
-			separate = r.overlaps.addTo(g, others[g])
-		} else if len(g.Files) > 0 && !g.oldSpec {
-			scope := g.Files[0].Entry.Scope()
-			g.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope])
-			if len(g.Sorting.Keys) > 0 {
-				separate = r.followObservedOrder(g, partitions()[scope], others[g])
+		if len(group.Sorting.Keys) > 0 {
+			separate = g.overlaps.addTo(group, others[group])
+		} else if len(group.Files) > 0 && !group.oldSpec {
+			scope := group.Files[0].Entry.Scope()
+			group.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope])
+			if len(group.Sorting.Keys) > 0 {
+				separate = g.followObservedOrder(group, partitions()[scope], others[group])
 			}
 		}
 		if separate != nil {
@@ -188,30 +188,30 @@ func (r *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		}
 	}
 
-	for _, g := range out {
-		g.sortFiles(p.files.compareCommits)
+	for _, group := range out {
+		group.sortFiles(p.files.compareCommits)
 	}
-	return slices.DeleteFunc(out, func(g *Group) bool { return len(g.Files)+g.heldBack.Files == 0 }), nil
+	return slices.DeleteFunc(out, func(group *Group) bool { return len(group.Files)+group.heldBack.Files == 0 }), nil
 }
 
 // isActive reports whether g's partition was written to too recently to be compacted.
-func (r *grouper) isActive(g *Group) bool {
+func (g *grouper) isActive(group *Group) bool {
 	var entries []*snapshot.Entry
-	small := g.heldBack.Files
-	for _, f := range g.Files {
+	small := group.heldBack.Files
+	for _, f := range group.Files {
 		entries = append(entries, f.Entry)
-		small += boolToInt(g.markOf(f).small)
+		small += boolToInt(group.markOf(f).small)
 	}
-	threshold := r.options.ActivePartitionThreshold
-	return r.plan.files.wasWrittenRecently(r.tbl, entries) && (threshold == 0 || small < threshold)
+	threshold := g.options.ActivePartitionThreshold
+	return g.plan.files.wasWrittenRecently(g.tbl, entries) && (threshold == 0 || small < threshold)
 }
 
 // orderGroups sorts the groups into execution order, applies MaxFiles, and assigns IDs.
-func (r *grouper) orderGroups() {
-	p := r.plan
+func (g *grouper) orderGroups() {
+	p := g.plan
 	slices.SortStableFunc(p.Groups, func(a, b Group) int {
 		var primary int
-		switch r.options.JobOrder {
+		switch g.options.JobOrder {
 		case OrderBytesAsc:
 			primary = cmp.Compare(a.Bytes, b.Bytes)
 		case OrderBytesDesc:
@@ -227,16 +227,16 @@ func (r *grouper) orderGroups() {
 			cmp.Compare(a.key, b.key), cmp.Compare(a.Files[0].Data.FilePath(), b.Files[0].Data.FilePath()))
 	})
 
-	if remaining := r.options.MaxFiles; remaining > 0 {
+	if remaining := g.options.MaxFiles; remaining > 0 {
 		var kept []Group
-		for _, g := range p.Groups {
+		for _, group := range p.Groups {
 			if remaining == 0 {
 				break
 			}
-			for files := range slices.Chunk(g.Files, remaining) {
-				if g, worthwhile := g.subgroup(files); worthwhile {
-					kept = append(kept, g)
-					remaining -= len(g.Files)
+			for files := range slices.Chunk(group.Files, remaining) {
+				if group, worthwhile := group.subgroup(files); worthwhile {
+					kept = append(kept, group)
+					remaining -= len(group.Files)
 					break
 				}
 			}
@@ -250,27 +250,27 @@ func (r *grouper) orderGroups() {
 }
 
 // noteUpsertSpec explains once why the files of a spec stay in it.
-func (r *grouper) noteUpsertSpec(specID int) {
-	p := r.plan
+func (g *grouper) noteUpsertSpec(specID int) {
+	p := g.plan
 	last := p.Snapshot.LastUpsert(specID)
 	note := fmt.Sprintf("files stay in partition spec %d, because the equality deletes of a running upsert job would miss them in spec %d; "+
 		"this ends when the job uses the new spec, or by %s if it commits nothing more; if the job has stopped, run compact with --stream-max-age 0s",
-		specID, p.specID, last.Add(r.options.StreamMaxAge).Format(time.RFC3339))
+		specID, p.specID, last.Add(g.options.StreamMaxAge).Format(time.RFC3339))
 	if !slices.Contains(p.Notes, note) {
 		p.Notes = append(p.Notes, note)
 	}
 }
 
 // droppedColumnReason returns why g can be rewritten neither within its previous spec nor into the current one, or "".
-func (r *grouper) droppedColumnReason(g Group) string {
+func (g *grouper) droppedColumnReason(group Group) string {
 	switch {
-	case !g.keepsSpec || !lacksSourceColumn(r.plan.files.specs[g.SpecID].PartitionSpec, r.tbl.Schema()):
+	case !group.keepsSpec || !lacksSourceColumn(g.plan.files.specs[group.SpecID].PartitionSpec, g.tbl.Schema()):
 		return ""
-	case r.plan.Snapshot.UpsertsUse(g.SpecID):
-		return fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", g.SpecID)
+	case g.plan.Snapshot.UpsertsUse(group.SpecID):
+		return fmt.Sprintf("an upsert job still uses partition spec %d, whose source column was dropped; if the job has stopped, run compact with --stream-max-age 0s", group.SpecID)
 	default:
 		return fmt.Sprintf("a source column of partition spec %d was dropped, and the current spec would divide its partitions; "+
-			"to move the files anyway, run compact with --rewrite-all", g.SpecID)
+			"to move the files anyway, run compact with --rewrite-all", group.SpecID)
 	}
 }
 

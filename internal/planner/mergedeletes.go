@@ -90,14 +90,14 @@ type PartitionDeletes struct {
 	FileScoped bool
 }
 
-// Name returns a description of s for messages.
-func (s *PartitionDeletes) Name(tbl *table.Table) string {
-	return cmp.Or(partition.Name(s.Spec, tbl.Schema(), s.Deletes[0].File), "delete files")
+// Name returns a description of d for messages.
+func (d *PartitionDeletes) Name(tbl *table.Table) string {
+	return cmp.Or(partition.Name(d.Spec, tbl.Schema(), d.Deletes[0].File), "delete files")
 }
 
 // Bytes returns the total size of the delete files.
-func (s *PartitionDeletes) Bytes() (sum int64) {
-	for _, e := range s.Deletes {
+func (d *PartitionDeletes) Bytes() (sum int64) {
+	for _, e := range d.Deletes {
 		sum += entrySize(e)
 	}
 	return sum
@@ -116,14 +116,14 @@ func mergeableDeletes(deletes []*snapshot.Entry) []*snapshot.Entry {
 }
 
 // mergeMemory returns the bytes needed to hold the records of a merge.
-func (s *PartitionDeletes) mergeMemory() int64 {
+func (d *PartitionDeletes) mergeMemory() int64 {
 	var records int64
-	for _, e := range s.Deletes {
+	for _, e := range d.Deletes {
 		records += min(e.File.Count(), maxFileRows)
 	}
 
 	var dataRows int64 // every row of the partition has a bit in the old and in the new deletes
-	for _, data := range s.Data {
+	for _, data := range d.Data {
 		dataRows += data.File.Count()
 	}
 	return records*positionMemory + dataRows/4

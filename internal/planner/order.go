@@ -18,7 +18,7 @@ import (
 // trace if its snapshot has expired, or if it consists of a delete and an append.
 
 // compareCommits orders files as they were written.
-func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
+func (e *evaluator) compareCommits(a, b *snapshot.Entry) int {
 	if a.Sequence != b.Sequence {
 		return cmp.Compare(a.Sequence, b.Sequence)
 	}
@@ -26,7 +26,7 @@ func (v *evaluator) compareCommits(a, b *snapshot.Entry) int {
 	// Format version 1 has no sequence numbers. Expired commits are the oldest.
 	if a.SnapshotID != b.SnapshotID {
 		expired := new(table.Snapshot)
-		x, y := cmp.Or(v.commits[a.SnapshotID], expired), cmp.Or(v.commits[b.SnapshotID], expired)
+		x, y := cmp.Or(e.commits[a.SnapshotID], expired), cmp.Or(e.commits[b.SnapshotID], expired)
 		return cmp.Or(cmp.Compare(x.TimestampMs, y.TimestampMs), cmp.Compare(a.SnapshotID, b.SnapshotID))
 	}
 	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.Path(), b.Path()))
@@ -132,12 +132,12 @@ func (k keyRanges) isScattered(f snapshot.File) bool {
 // Usually it is enough to splice the files in that order. Rows are sorted only where updates have scattered them.
 // Merging such rows yields files that span the partition, so their overlap is limited as in a sorted table. The files
 // of writers are not rewritten for that, because the order is not one that the table's owner asked for.
-func (r *grouper) followObservedOrder(g *Group, data []*snapshot.Entry, outputs []snapshot.File) (separate *Group) {
-	g.isObserved = true
-	candidates := len(g.Files)
-	separate = r.overlaps.addTo(g, outputs)
-	if len(g.Files) == candidates && !slices.ContainsFunc(g.Files, newKeyRanges(data).isScattered) {
-		g.Sorting = sortorder.Sorting{}
+func (g *grouper) followObservedOrder(group *Group, data []*snapshot.Entry, outputs []snapshot.File) (separate *Group) {
+	group.isObserved = true
+	candidates := len(group.Files)
+	separate = g.overlaps.addTo(group, outputs)
+	if len(group.Files) == candidates && !slices.ContainsFunc(group.Files, newKeyRanges(data).isScattered) {
+		group.Sorting = sortorder.Sorting{}
 	}
 	return separate
 }

@@ -32,8 +32,8 @@ func (p Partitioning) Advice(target int64) string {
 
 // emptyReason explains why there are no groups, and names the nearest thresholds with their flags.
 // mostCandidates is the largest number of candidates in a partition. active counts the skipped partitions.
-func (r *grouper) emptyReason(mostCandidates, active int) string {
-	p, o := r.plan, r.options
+func (g *grouper) emptyReason(mostCandidates, active int) string {
+	p, o := g.plan, g.options
 	var reason string
 	switch minFiles := max(2, o.MinInputFiles); {
 	case p.Live.Files+p.Live.PrunedFiles == 0:
@@ -53,7 +53,7 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 		return fmt.Sprintf("no file to rewrite among the %d of %d that may match %q", p.Snapshot.CountMatching(), p.Live.Files, o.Where)
 	case o.RequireGain && (mostCandidates == 0 || mostCandidates >= minFiles):
 		reason = "the data files are large enough: merging them would not lower their scan cost by a tenth"
-		if r.hasTwoSmallFiles() {
+		if g.hasTwoSmallFiles() {
 			reason += " (compact --min-input-files 2 merges them anyway)"
 		}
 	case mostCandidates == 0:
@@ -63,14 +63,14 @@ func (r *grouper) emptyReason(mostCandidates, active int) string {
 	default:
 		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
-	return reason + r.explainDeletes() + r.explainPartitions() + r.overlaps.explain(p.Overlap(r.tbl).Depths())
+	return reason + g.explainDeletes() + g.explainPartitions() + g.overlaps.explain(p.Overlap(g.tbl).Depths())
 }
 
 // hasTwoSmallFiles reports whether any partition has at least two small files.
-func (r *grouper) hasTwoSmallFiles() bool {
+func (g *grouper) hasTwoSmallFiles() bool {
 	small := make(map[string]int)
-	for _, e := range r.plan.Snapshot.Data {
-		small[e.Scope()] += boolToInt(r.plan.IsSmall(entrySize(e)))
+	for _, e := range g.plan.Snapshot.Data {
+		small[e.Scope()] += boolToInt(g.plan.IsSmall(entrySize(e)))
 		if small[e.Scope()] == 2 {
 			return true
 		}
@@ -78,8 +78,8 @@ func (r *grouper) hasTwoSmallFiles() bool {
 	return false
 }
 
-func (r *grouper) explainDeletes() string {
-	ratio, threshold := r.plan.files.closestDeleteRatio()
+func (g *grouper) explainDeletes() string {
+	ratio, threshold := g.plan.files.closestDeleteRatio()
 	if ratio == 0 || ratio >= threshold {
 		return ""
 	}
@@ -91,16 +91,16 @@ func (r *grouper) explainDeletes() string {
 		limit = fmt.Sprintf("about %.0f%% in a quiet partition", 100*threshold)
 	}
 	clause := fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
-	if r.plan.files.ages.highestRatio >= ratio {
+	if g.plan.files.ages.highestRatio >= ratio {
 		clause += fmt.Sprintf("; such a file is rewritten once it is about %.0f days old", maxDeleteAge.Hours()/24/ratio)
 	}
 	return clause
 }
 
-func (r *grouper) explainPartitions() (clauses string) {
-	p := Partitioning{Partitions: len(r.plan.Snapshot.ByPartition()), Files: int64(len(r.plan.Snapshot.Data)), Bytes: r.plan.Live.Bytes}
-	for _, e := range r.plan.Snapshot.Data {
-		if r.coarseSpecs[e.Spec()] {
+func (g *grouper) explainPartitions() (clauses string) {
+	p := Partitioning{Partitions: len(g.plan.Snapshot.ByPartition()), Files: int64(len(g.plan.Snapshot.Data)), Bytes: g.plan.Live.Bytes}
+	for _, e := range g.plan.Snapshot.Data {
+		if g.coarseSpecs[e.Spec()] {
 			p.OlderSpecFiles++
 		}
 	}
@@ -109,7 +109,7 @@ func (r *grouper) explainPartitions() (clauses string) {
 		clauses = fmt.Sprintf("; the current partition spec would divide %s of an older one, so compaction keeps that spec; "+
 			"compact --rewrite-all moves the files, which multiplies them if the current spec has more partitions", textfmt.Count(p.OlderSpecFiles, "data file"))
 	}
-	if advice := p.Advice(r.options.TargetFileSize); advice != "" {
+	if advice := p.Advice(g.options.TargetFileSize); advice != "" {
 		clauses += "; " + advice
 	}
 	return clauses

@@ -66,7 +66,7 @@ type withSnapshots struct {
 	snapshots []table.Snapshot
 }
 
-func (m withSnapshots) Snapshots() []table.Snapshot { return m.snapshots }
+func (s withSnapshots) Snapshots() []table.Snapshot { return s.snapshots }
 
 // table returns the table with the snapshots that added its live files.
 func (r *replay) table() *table.Table {

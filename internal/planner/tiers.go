@@ -185,7 +185,7 @@ type HeldBack struct {
 }
 
 // Add adds the counts of o.
-func (p *HeldBack) Add(o HeldBack) {
-	p.Files += o.Files
-	p.Bytes += o.Bytes
+func (b *HeldBack) Add(o HeldBack) {
+	b.Files += o.Files
+	b.Bytes += o.Bytes
 }

@@ -26,22 +26,22 @@ type fakeStore struct {
 	respond  func(w http.ResponseWriter, r *http.Request)
 }
 
-func (c *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *fakeStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
-	c.mu.Lock()
-	c.requests = append(c.requests, r.Clone(context.WithoutCancel(r.Context())))
-	c.mu.Unlock()
+	s.mu.Lock()
+	s.requests = append(s.requests, r.Clone(context.WithoutCancel(r.Context())))
+	s.mu.Unlock()
 
 	w.Header().Set("Date", time.Now().Add(48*time.Hour).UTC().Format(http.TimeFormat))
-	c.respond(w, r)
+	s.respond(w, r)
 }
 
-func (c *fakeStore) firstRequest(t *testing.T) *http.Request {
+func (s *fakeStore) firstRequest(t *testing.T) *http.Request {
 	t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	require.NotEmpty(t, c.requests)
-	return c.requests[0]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	require.NotEmpty(t, s.requests)
+	return s.requests[0]
 }
 
 func listAll(t *testing.T, o store.Options, props map[string]string, prefix string) []store.Object {

@@ -45,48 +45,48 @@ type grant struct {
 }
 
 // read returns the table version.
-func (h *fakeCatalog) read(context.Context) (int, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.version, nil
+func (f *fakeCatalog) read(context.Context) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.version, nil
 }
 
 // compareAndSwap performs a compare-and-swap after the given latency and returns an ID for confirm. If ctx
 // ends first, it drops the request and returns -1.
-func (h *fakeCatalog) compareAndSwap(ctx context.Context, c commit, latency time.Duration) (id int, err error) {
+func (f *fakeCatalog) compareAndSwap(ctx context.Context, c commit, latency time.Duration) (id int, err error) {
 	if !sleepContext(ctx, latency) {
 		return -1, nil
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	c.arrivedAt, c.interrupted = time.Now(), true
 	if deadline, ok := ctx.Deadline(); ok && !c.arrivedAt.Before(deadline) {
 		return -1, nil
 	}
 
-	h.sent = append(h.sent, &c)
-	if h.version == c.Parent {
-		h.version++
-		h.commits = append(h.commits, &c)
+	f.sent = append(f.sent, &c)
+	if f.version == c.Parent {
+		f.version++
+		f.commits = append(f.commits, &c)
 	} else {
-		h.rejected = append(h.rejected, &c)
+		f.rejected = append(f.rejected, &c)
 	}
-	return len(h.sent) - 1, nil
+	return len(f.sent) - 1, nil
 }
 
 // confirm records that a commit's claim was still held after the commit arrived.
-func (h *fakeCatalog) confirm(_ context.Context, id int) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.sent[id].interrupted = false
+func (f *fakeCatalog) confirm(_ context.Context, id int) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sent[id].interrupted = false
 	return nil
 }
 
-func (h *fakeCatalog) recordGrant(_ context.Context, g grant) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (f *fakeCatalog) recordGrant(_ context.Context, g grant) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	g.at = time.Now()
-	h.grants = append(h.grants, g)
+	f.grants = append(f.grants, g)
 	return nil
 }
 
@@ -99,19 +99,19 @@ func isExternalLoss(err error) bool {
 
 // requireSerialized asserts that no commit was rejected and that commits are in ticket order,
 // except for interrupted commits. It returns the number of rejections that those explain.
-func (h *fakeCatalog) requireSerialized(tb testing.TB) (excused int) {
+func (f *fakeCatalog) requireSerialized(tb testing.TB) (excused int) {
 	tb.Helper()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, c := range h.rejected {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.rejected {
 		// The winning commit had the same parent, which is also its index.
-		winner := h.commits[c.Parent]
+		winner := f.commits[c.Parent]
 		require.True(tb, c.interrupted || winner.interrupted, "commit %+v was rejected despite its claim; it conflicted with %+v", c, winner)
 		excused++
 	}
 
-	for i := 1; i < len(h.commits); i++ {
-		if before, c := h.commits[i-1], h.commits[i]; !before.interrupted && !c.interrupted {
+	for i := 1; i < len(f.commits); i++ {
+		if before, c := f.commits[i-1], f.commits[i]; !before.interrupted && !c.interrupted {
 			require.Greater(tb, c.Ticket, before.Ticket, "commit %d: %+v after %+v", i, c, before)
 		}
 	}
@@ -119,11 +119,11 @@ func (h *fakeCatalog) requireSerialized(tb testing.TB) (excused int) {
 }
 
 // grantedSince returns the names of the writers that acquired the claim after start.
-func (h *fakeCatalog) grantedSince(start time.Time) map[string]bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (f *fakeCatalog) grantedSince(start time.Time) map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	names := map[string]bool{}
-	for _, g := range h.grants {
+	for _, g := range f.grants {
 		if g.at.After(start) {
 			names[g.Writer] = true
 		}
@@ -132,11 +132,11 @@ func (h *fakeCatalog) grantedSince(start time.Time) map[string]bool {
 }
 
 // longestWait returns the longest interval between from and to without a grant on any of nodes.
-func (h *fakeCatalog) longestWait(nodes []int, from, to time.Time) (longest time.Duration) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (f *fakeCatalog) longestWait(nodes []int, from, to time.Time) (longest time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	last := from
-	for _, g := range h.grants {
+	for _, g := range f.grants {
 		if slices.Contains(nodes, g.Node) && g.at.After(from) && g.at.Before(to) {
 			longest, last = max(longest, g.at.Sub(last)), g.at
 		}
@@ -145,10 +145,10 @@ func (h *fakeCatalog) longestWait(nodes []int, from, to time.Time) (longest time
 }
 
 // commitCount returns how many compare-and-swaps were accepted.
-func (h *fakeCatalog) commitCount() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.commits)
+func (f *fakeCatalog) commitCount() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.commits)
 }
 
 // sleepContext waits for d. It returns false if ctx ends first.

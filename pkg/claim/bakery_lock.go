@@ -68,32 +68,32 @@ SELECT own.poke, own.holding, pg_backend_pid(), w.node, w.name, w.acked, w.heart
 
 // refresh reads the state of a ticket or hello and updates contacts and peers. If poke is true, it
 // also pokes the peers and reports whether the claim exists.
-func (s *bakeryLock) refresh(ctx context.Context, id int64, poke bool) (exists bool, err error) {
-	ctx, cancel := s.statementContext(ctx)
+func (l *bakeryLock) refresh(ctx context.Context, id int64, poke bool) (exists bool, err error) {
+	ctx, cancel := l.statementContext(ctx)
 	defer cancel()
-	_, exists, err = s.readState(ctx, id, poke)
+	_, exists, err = l.readState(ctx, id, poke)
 	return exists, err
 }
 
 // readState is like refresh, but is bounded only by ctx. It also reports whether this session holds
 // the claim.
-func (s *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holding, exists bool, err error) {
-	sent := s.server.cfg.Now()
-	rows, err := s.conn.Query(ctx, ticketStateSQL, id, poke)
+func (l *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holding, exists bool, err error) {
+	sent := l.server.cfg.Now()
+	rows, err := l.conn.Query(ctx, ticketStateSQL, id, poke)
 	if err != nil {
 		return false, false, fmt.Errorf("read state of ticket %d: %w", id, err)
 	}
 	defer rows.Close()
 
 	var pokeID *int64
-	s.peers = s.peers[:0]
+	l.peers = l.peers[:0]
 	for rows.Next() {
-		p, isPeer, err := scanPeer(rows, &pokeID, &holding, &s.pid)
+		p, isPeer, err := scanPeer(rows, &pokeID, &holding, &l.pid)
 		if err != nil {
 			return false, false, fmt.Errorf("scan state of ticket %d: %w", id, err)
 		}
 		if isPeer {
-			s.peers = append(s.peers, p)
+			l.peers = append(l.peers, p)
 		}
 	}
 	if err := rows.Err(); err != nil {
@@ -101,10 +101,10 @@ func (s *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holdin
 	}
 
 	if pokeID != nil {
-		s.sent[*pokeID] = sent
-		s.lastPoke = sent
+		l.sent[*pokeID] = sent
+		l.lastPoke = sent
 	}
-	s.recordContacts(sent)
+	l.recordContacts(sent)
 	return holding, pokeID != nil, nil
 }
 
@@ -139,25 +139,25 @@ func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerV
 
 // statementContext returns the context for one statement. It has its own timeout and ignores the
 // cancellation of ctx, because an interrupted statement would leave a claim behind.
-func (s *bakeryLock) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(ctx), s.server.cfg.Timing.Verify)
+func (l *bakeryLock) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), l.server.cfg.Timing.Verify)
 }
 
-func (s *bakeryLock) queryValue(ctx context.Context, action string, dest any, sql string, args ...any) error {
-	ctx, cancel := s.statementContext(ctx)
+func (l *bakeryLock) queryValue(ctx context.Context, action string, dest any, sql string, args ...any) error {
+	ctx, cancel := l.statementContext(ctx)
 	defer cancel()
-	if err := s.conn.QueryRow(ctx, sql, args...).Scan(dest); err != nil {
+	if err := l.conn.QueryRow(ctx, sql, args...).Scan(dest); err != nil {
 		return fmt.Errorf("%s: %w", action, err)
 	}
 	return nil
 }
 
-// recordContacts updates contacts from s.peers, which was read by a query sent at the given time.
-func (s *bakeryLock) recordContacts(sent time.Time) {
-	for _, p := range s.peers {
-		s.contacts.recordHeartbeat(p.node, p.heartbeat, sent)
-		if at, ok := s.sent[0]; ok && p.acked {
-			s.contacts.recordResponse(p.node, at)
+// recordContacts updates contacts from l.peers, which was read by a query sent at the given time.
+func (l *bakeryLock) recordContacts(sent time.Time) {
+	for _, p := range l.peers {
+		l.contacts.recordHeartbeat(p.node, p.heartbeat, sent)
+		if at, ok := l.sent[0]; ok && p.acked {
+			l.contacts.recordResponse(p.node, at)
 		}
 
 		// A response shows only that the peer was reachable after the poke was sent, so record the
@@ -165,136 +165,136 @@ func (s *bakeryLock) recordContacts(sent time.Time) {
 		if p.poke == nil {
 			continue
 		}
-		at, ok := s.sent[*p.poke]
+		at, ok := l.sent[*p.poke]
 		if !ok {
 			continue
 		}
-		s.contacts.recordResponse(p.node, at)
+		l.contacts.recordResponse(p.node, at)
 		for subject, heartbeat := range p.peerHeartbeats {
 			if node, err := strconv.Atoi(subject); err == nil {
-				s.contacts.recordReport(p.node, node, heartbeat, at)
+				l.contacts.recordReport(p.node, node, heartbeat, at)
 			}
 		}
 	}
 }
 
-func (s *bakeryLock) nodes() []int {
-	nodes := make([]int, len(s.peers))
-	for i, p := range s.peers {
+func (l *bakeryLock) nodes() []int {
+	nodes := make([]int, len(l.peers))
+	for i, p := range l.peers {
 		nodes[i] = p.node
 	}
 	return nodes
 }
 
 // hasLease reports whether a majority was in contact within half a window.
-func (s *bakeryLock) hasLease() bool {
-	return s.disabled&protectLease != 0 || s.hasMajority(s.server.cfg.Window/2)
+func (l *bakeryLock) hasLease() bool {
+	return l.disabled&protectLease != 0 || l.hasMajority(l.server.cfg.Window/2)
 }
 
 // hasMajority reports whether this node and its recent contacts form a majority. DeadPeerEscape
 // waives the requirement.
-func (s *bakeryLock) hasMajority(within time.Duration) bool {
-	return s.server.cfg.DeadPeer == DeadPeerEscape || s.disabled&protectMajority != 0 || s.contacts.hasMajority(s.nodes(), within)
+func (l *bakeryLock) hasMajority(within time.Duration) bool {
+	return l.server.cfg.DeadPeer == DeadPeerEscape || l.disabled&protectMajority != 0 || l.contacts.hasMajority(l.nodes(), within)
 }
 
 // canSkip reports whether the claim may be granted without the peer's ack.
-func (s *bakeryLock) canSkip(p peerView) bool {
-	window := s.server.cfg.Window
+func (l *bakeryLock) canSkip(p peerView) bool {
+	window := l.server.cfg.Window
 	switch {
-	case s.contacts.silentFor(p.node) < window || s.server.cfg.DeadPeer == DeadPeerWait:
+	case l.contacts.silentFor(p.node) < window || l.server.cfg.DeadPeer == DeadPeerWait:
 		return false
-	case s.server.cfg.DeadPeer == DeadPeerEscape:
+	case l.server.cfg.DeadPeer == DeadPeerEscape:
 		return true
 	}
 
 	// If a majority has not heard from the peer for a whole window, any lease on that peer (half a
 	// window) and any commit allowed under it (another half) have expired.
-	if !s.hasMajority(window / 2) {
+	if !l.hasMajority(window / 2) {
 		return false
 	}
-	return s.disabled&protectAgreement != 0 || s.contacts.isUnreachable(p.node, s.nodes(), window)
+	return l.disabled&protectAgreement != 0 || l.contacts.isUnreachable(p.node, l.nodes(), window)
 }
 
 // insertClaim draws a ticket and inserts the claim row. The session must hold the node-local lock.
-func (s *bakeryLock) insertClaim(ctx context.Context) error {
-	sent := s.server.cfg.Now()
-	clear(s.sent)
-	clear(s.acked)
+func (l *bakeryLock) insertClaim(ctx context.Context) error {
+	sent := l.server.cfg.Now()
+	clear(l.sent)
+	clear(l.acked)
 
 	// The window cannot change while the claim exists, so it is read after the insert.
 	const insertSQL = "SELECT bakery.claim($1::text, $2::text), (SELECT " + windowMicrosSQL + " FROM bakery.node() n)"
-	ctx, cancel := s.statementContext(ctx)
+	ctx, cancel := l.statementContext(ctx)
 	defer cancel()
 	var micros int64
-	if err := s.conn.QueryRow(ctx, insertSQL, s.key.String(), s.server.holder).Scan(&s.ticket, &micros); err != nil {
+	if err := l.conn.QueryRow(ctx, insertSQL, l.key.String(), l.server.holder).Scan(&l.ticket, &micros); err != nil {
 		return fmt.Errorf("insert claim: %w", err)
 	}
-	if window := time.Duration(micros) * time.Microsecond; window != s.server.cfg.Window {
-		return &SetupError{What: fmt.Sprintf("the mesh's window changed from %s to %s", s.server.cfg.Window, window), Where: s.server.address,
+	if window := time.Duration(micros) * time.Microsecond; window != l.server.cfg.Window {
+		return &SetupError{What: fmt.Sprintf("the mesh's window changed from %s to %s", l.server.cfg.Window, window), Where: l.server.address,
 			Advice: "restart this process"}
 	}
 
-	s.sent[0] = sent
-	s.lastPoke = sent
+	l.sent[0] = sent
+	l.lastPoke = sent
 	return nil
 }
 
 // enter asks the server to grant the claim, passing the peers to skip and their last heartbeats.
-func (s *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
+func (l *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
 	skip := []int32{}
 	heartbeats := []string{}
-	for _, p := range s.peers {
-		if !p.acked && s.canSkip(p) {
+	for _, p := range l.peers {
+		if !p.acked && l.canSkip(p) {
 			skip = append(skip, int32(p.node))
 			heartbeats = append(heartbeats, p.heartbeat)
 		}
 	}
 
-	err = s.queryValue(ctx, "enter", &entered, "SELECT bakery.enter($1::bigint, $2::integer[], $3::text[])", s.ticket, skip, heartbeats)
+	err = l.queryValue(ctx, "enter", &entered, "SELECT bakery.enter($1::bigint, $2::integer[], $3::text[])", l.ticket, skip, heartbeats)
 	return entered, err
 }
 
 // withdraw deletes the claim but keeps the node-local lock.
-func (s *bakeryLock) withdraw(ctx context.Context) error {
+func (l *bakeryLock) withdraw(ctx context.Context) error {
 	var existed bool
-	err := s.queryValue(ctx, "withdraw claim", &existed, "SELECT bakery.withdraw($1::bigint)", s.ticket)
-	s.ticket = 0
+	err := l.queryValue(ctx, "withdraw claim", &existed, "SELECT bakery.withdraw($1::bigint)", l.ticket)
+	l.ticket = 0
 	return err
 }
 
 // check verifies that this session holds the claim and that a majority was in
 // contact within half a window. It does not withdraw an expired claim: the keeper does that once no
 // commit can be in flight.
-func (s *bakeryLock) check(ctx context.Context) error {
-	pokeDue := s.server.cfg.Now().Sub(s.lastPoke) >= s.server.cfg.Timing.Probe/2
-	holding, _, err := s.readState(ctx, s.ticket, pokeDue)
+func (l *bakeryLock) check(ctx context.Context) error {
+	pokeDue := l.server.cfg.Now().Sub(l.lastPoke) >= l.server.cfg.Timing.Probe/2
+	holding, _, err := l.readState(ctx, l.ticket, pokeDue)
 	if err != nil {
-		return fmt.Errorf("query PostgreSQL %s: %w", s.server.address, err)
+		return fmt.Errorf("query PostgreSQL %s: %w", l.server.address, err)
 	}
 	if !holding {
 		return errNotHeld
 	}
 
-	if !s.hasLease() {
-		if s.disabled&protectInFlight != 0 {
+	if !l.hasLease() {
+		if l.disabled&protectInFlight != 0 {
 			return errNotHeld
 		}
-		return fmt.Errorf("%w for %s", errOutOfContact, s.server.cfg.Window/2)
+		return fmt.Errorf("%w for %s", errOutOfContact, l.server.cfg.Window/2)
 	}
 
 	// Responses to pokes this old can no longer renew the lease.
-	maps.DeleteFunc(s.sent, func(_ int64, at time.Time) bool { return s.lastPoke.Sub(at) > 2*s.server.cfg.Window })
+	maps.DeleteFunc(l.sent, func(_ int64, at time.Time) bool { return l.lastPoke.Sub(at) > 2*l.server.cfg.Window })
 	return nil
 }
 
 // contentionCheck looks for waiters in the node-local queue, and in the claims of the other nodes. It
 // copies what it needs, because the session belongs to the keeper from now on.
-func (s *bakeryLock) contentionCheck() contentionCheck {
-	server, contacts := s.server, s.contacts
-	ref := s.key.String()
-	ticket := s.ticket
-	pid := s.pid
-	peers := s.nodes()
+func (l *bakeryLock) contentionCheck() contentionCheck {
+	server, contacts := l.server, l.contacts
+	ref := l.key.String()
+	ticket := l.ticket
+	pid := l.pid
+	peers := l.nodes()
 
 	return server.checkOnObserver(func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		// A peer's response to a poke replicates after its earlier claims. Without a recent response, a
@@ -311,24 +311,24 @@ func (s *bakeryLock) contentionCheck() contentionCheck {
 
 // waitForAcks waits until every required ack for a ticket or hello has been announced, limit elapses or
 // ctx is done. Unless mayReturn is true, it waits for at least one new notification.
-func (s *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
+func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
 	prefix := strconv.FormatInt(id, 10) + " "
-	for !mayReturn || !s.allAcksAnnounced() {
-		n, err := s.conn.WaitForNotification(waitCtx)
+	for !mayReturn || !l.allAcksAnnounced() {
+		n, err := l.conn.WaitForNotification(waitCtx)
 		if err != nil {
-			timedOut := waitCtx.Err() != nil && !s.conn.IsClosed()
+			timedOut := waitCtx.Err() != nil && !l.conn.IsClosed()
 			if timedOut {
 				break
 			}
-			return fmt.Errorf("connection to PostgreSQL %s ended: %w", s.server.address, err)
+			return fmt.Errorf("connection to PostgreSQL %s ended: %w", l.server.address, err)
 		}
 
 		if acker, matches := strings.CutPrefix(n.Payload, prefix); matches {
 			if node, err := strconv.Atoi(acker); err == nil {
-				s.acked[node] = true
+				l.acked[node] = true
 			}
 			mayReturn = true
 		}

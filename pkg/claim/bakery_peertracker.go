@@ -34,57 +34,57 @@ func newPeerTracker(now func() time.Time) *peerTracker {
 }
 
 // unchangedFor returns how long the heartbeat is known not to have advanced.
-func (s heartbeatObservation) unchangedFor() time.Duration { return s.until.Sub(s.since) }
+func (o heartbeatObservation) unchangedFor() time.Duration { return o.until.Sub(o.since) }
 
 // update extends the observation, or starts a new interval if the heartbeat has changed.
-func (s heartbeatObservation) update(heartbeat string, sent, arrived time.Time) heartbeatObservation {
-	if s.since.IsZero() || s.heartbeat != heartbeat {
+func (o heartbeatObservation) update(heartbeat string, sent, arrived time.Time) heartbeatObservation {
+	if o.since.IsZero() || o.heartbeat != heartbeat {
 		return heartbeatObservation{heartbeat: heartbeat, since: arrived, until: arrived}
 	}
-	if sent.After(s.until) {
-		s.until = sent
+	if sent.After(o.until) {
+		o.until = sent
 	}
-	return s
+	return o
 }
 
 // recordResponse records that the peer responded to a request sent at the given time.
-func (c *peerTracker) recordResponse(peer int, sent time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if sent.After(c.lastContact[peer]) {
-		c.lastContact[peer] = sent
+func (t *peerTracker) recordResponse(peer int, sent time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if sent.After(t.lastContact[peer]) {
+		t.lastContact[peer] = sent
 	}
 }
 
 // recordHeartbeat records a peer's heartbeat as seen by the local node.
-func (c *peerTracker) recordHeartbeat(peer int, heartbeat string, sent time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.heartbeats[peer] = c.heartbeats[peer].update(heartbeat, sent, c.now())
+func (t *peerTracker) recordHeartbeat(peer int, heartbeat string, sent time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heartbeats[peer] = t.heartbeats[peer].update(heartbeat, sent, t.now())
 }
 
 // recordReport records the heartbeat that one peer reported for another.
-func (c *peerTracker) recordReport(reporter, subject int, heartbeat string, sent time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (t *peerTracker) recordReport(reporter, subject int, heartbeat string, sent time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	r := reportKey{reporter, subject}
-	c.reports[r] = c.reports[r].update(heartbeat, sent, c.now())
+	t.reports[r] = t.reports[r].update(heartbeat, sent, t.now())
 }
 
 // silentFor returns how long the peer's heartbeat has not advanced on the local node.
-func (c *peerTracker) silentFor(peer int) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.heartbeats[peer].unchangedFor()
+func (t *peerTracker) silentFor(peer int) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.heartbeats[peer].unchangedFor()
 }
 
 // inContact returns the peers that responded to a request sent within the given duration.
-func (c *peerTracker) inContact(peers []int, within time.Duration) []int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (t *peerTracker) inContact(peers []int, within time.Duration) []int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	var found []int
 	for _, p := range peers {
-		if at, ok := c.lastContact[p]; ok && c.now().Sub(at) <= within {
+		if at, ok := t.lastContact[p]; ok && t.now().Sub(at) <= within {
 			found = append(found, p)
 		}
 	}
@@ -92,23 +92,23 @@ func (c *peerTracker) inContact(peers []int, within time.Duration) []int {
 }
 
 // hasMajority reports whether this node and the peers in contact are more than half of all nodes.
-func (c *peerTracker) hasMajority(peers []int, within time.Duration) bool {
-	return 2*(len(c.inContact(peers, within))+1) > len(peers)+1
+func (t *peerTracker) hasMajority(peers []int, within time.Duration) bool {
+	return 2*(len(t.inContact(peers, within))+1) > len(peers)+1
 }
 
 // isUnreachable reports whether every peer in contact has confirmed, within the last half window,
 // that it has not heard from node for a whole window.
-func (c *peerTracker) isUnreachable(node int, peers []int, window time.Duration) bool {
-	contact := c.inContact(peers, window/2)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (t *peerTracker) isUnreachable(node int, peers []int, window time.Duration) bool {
+	contact := t.inContact(peers, window/2)
+	t.mu.Lock()
+	defer t.mu.Unlock()
 
 	for _, p := range contact {
 		if p == node {
 			return false
 		}
-		s, ok := c.reports[reportKey{p, node}]
-		confirmed := ok && s.unchangedFor() >= window && c.now().Sub(s.until) <= window/2
+		s, ok := t.reports[reportKey{p, node}]
+		confirmed := ok && s.unchangedFor() >= window && t.now().Sub(s.until) <= window/2
 		if !confirmed {
 			return false
 		}

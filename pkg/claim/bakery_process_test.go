@@ -71,18 +71,18 @@ type swapRequest struct {
 	Deadline time.Time
 }
 
-// serve exposes h to subprocesses over HTTP.
-func (h *fakeCatalog) serve(tb testing.TB) remoteCatalog {
+// serve exposes f to subprocesses over HTTP.
+func (f *fakeCatalog) serve(tb testing.TB) remoteCatalog {
 	tb.Helper()
 	mux := http.NewServeMux()
-	handle(mux, "read", func(ctx context.Context, _ int) (int, error) { return h.read(ctx) })
-	handle(mux, "granted", func(ctx context.Context, g grant) (int, error) { return 0, h.recordGrant(ctx, g) })
-	handle(mux, "confirm", func(ctx context.Context, number int) (int, error) { return 0, h.confirm(ctx, number) })
+	handle(mux, "read", func(ctx context.Context, _ int) (int, error) { return f.read(ctx) })
+	handle(mux, "granted", func(ctx context.Context, g grant) (int, error) { return 0, f.recordGrant(ctx, g) })
+	handle(mux, "confirm", func(ctx context.Context, number int) (int, error) { return 0, f.confirm(ctx, number) })
 	handle(mux, "swap", func(ctx context.Context, r swapRequest) (int, error) {
 		// A request stays in flight even if its client dies.
 		ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), r.Deadline)
 		defer cancel()
-		return h.compareAndSwap(ctx, r.Commit, r.Latency)
+		return f.compareAndSwap(ctx, r.Commit, r.Latency)
 	})
 
 	server := httptest.NewServer(mux)

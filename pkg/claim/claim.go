@@ -29,19 +29,19 @@ type Claimer interface {
 // validatingClaimer wraps the Claimer of any mode and rejects invalid keys.
 type validatingClaimer struct{ Claimer }
 
-func (k validatingClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
+func (v validatingClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
 	if err := key.Validate(); err != nil {
 		return nil, err
 	}
-	c, err := k.Claimer.Acquire(ctx, key, opts)
+	c, err := v.Claimer.Acquire(ctx, key, opts)
 	return c, classifyExpired(key, err)
 }
 
-func (k validatingClaimer) Status(ctx context.Context, key Key) (Status, error) {
+func (v validatingClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	if err := key.Validate(); err != nil {
 		return Status{}, err
 	}
-	return k.Claimer.Status(ctx, key)
+	return v.Claimer.Status(ctx, key)
 }
 
 // AcquireOptions configures one call to Acquire.

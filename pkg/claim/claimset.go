@@ -17,10 +17,10 @@ type claimSet struct {
 }
 
 // Close releases every claim that is still held.
-func (r *claimSet) Close() error {
-	r.mu.Lock()
-	open := slices.Collect(maps.Keys(r.claims))
-	r.mu.Unlock()
+func (s *claimSet) Close() error {
+	s.mu.Lock()
+	open := slices.Collect(maps.Keys(s.claims))
+	s.mu.Unlock()
 
 	var errs []error
 	for _, c := range open {
@@ -29,10 +29,10 @@ func (r *claimSet) Close() error {
 	return errors.Join(errs...)
 }
 
-func (r *claimSet) untrack(c *Claim) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.claims, c)
+func (s *claimSet) untrack(c *Claim) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.claims, c)
 }
 
 // grant describes a claim that was granted but is not yet confirmed.
@@ -52,13 +52,13 @@ type grant struct {
 }
 
 // adopt confirms a grant, starts its keeper and returns the claim. After an error nothing is held.
-func (r *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, error) {
+func (s *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, error) {
 	now := cfg.Now()
 	workCtx, cancel := context.WithCancelCause(ctx)
 	c := &Claim{
 		key: g.key, mode: g.mode, reference: g.reference, ticket: g.ticket,
 		waited: now.Sub(g.started), acquiredAt: now,
-		ctx: workCtx, cancel: cancel, contended: g.contended, acks: g.acks, untrack: r.untrack,
+		ctx: workCtx, cancel: cancel, contended: g.contended, acks: g.acks, untrack: s.untrack,
 	}
 
 	k, err := startKeeper(ctx, keeperConfig{
@@ -71,11 +71,11 @@ func (r *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, erro
 	}
 	c.keeper = k
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.claims == nil {
-		r.claims = make(map[*Claim]struct{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.claims == nil {
+		s.claims = make(map[*Claim]struct{})
 	}
-	r.claims[c] = struct{}{}
+	s.claims[c] = struct{}{}
 	return c, nil
 }

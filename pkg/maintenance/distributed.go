@@ -179,6 +179,6 @@ type callerWorkers func(context.Context, []distributed.Task) ([]distributed.Task
 
 func (callerWorkers) Slots(context.Context) (int, error) { return compact.MaxRoundTasks, nil }
 
-func (run callerWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
-	return run(ctx, tasks)
+func (w callerWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
+	return w(ctx, tasks)
 }

@@ -331,7 +331,7 @@ type measuredExpiration struct {
 	bytes int64
 }
 
-func (op measuredExpiration) ReclaimableBytes(runner.Target) int64 { return op.bytes }
+func (e measuredExpiration) ReclaimableBytes(runner.Target) int64 { return e.bytes }
 
 // countedOrphans predicts the orphans step from an estimate, which may be nil.
 type countedOrphans struct {

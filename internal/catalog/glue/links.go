@@ -55,13 +55,13 @@ type withoutLinks struct {
 
 // ListNamespaces omits the links to listed databases. A run would otherwise maintain their tables a second
 // time, under names that their policies do not match.
-func (c withoutLinks) ListNamespaces(ctx context.Context, parent table.Identifier) (namespaces []table.Identifier, _ error) {
+func (l withoutLinks) ListNamespaces(ctx context.Context, parent table.Identifier) (namespaces []table.Identifier, _ error) {
 	if len(parent) > 0 {
 		return nil, errors.New("a Glue database has no nested namespaces")
 	}
 
 	var databases []types.Database
-	pages := awsglue.NewGetDatabasesPaginator(c.backend.api, &awsglue.GetDatabasesInput{CatalogId: c.backend.catalogID})
+	pages := awsglue.NewGetDatabasesPaginator(l.backend.api, &awsglue.GetDatabasesInput{CatalogId: l.backend.catalogID})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
 		if err != nil {
@@ -70,7 +70,7 @@ func (c withoutLinks) ListNamespaces(ctx context.Context, parent table.Identifie
 		databases = append(databases, page.DatabaseList...)
 	}
 
-	region := c.backend.api.Options().Region
+	region := l.backend.api.Options().Region
 	for _, database := range databases {
 		target := database.TargetDatabase
 		isLocalLink := target != nil && cmp.Or(aws.ToString(target.Region), region) == region

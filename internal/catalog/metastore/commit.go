@@ -123,10 +123,10 @@ type reuseTimestamp struct{ base table.Metadata }
 func (reuseTimestamp) Action() string                                               { return "at-last-change" }
 func (reuseTimestamp) PostCommit(context.Context, *table.Table, *table.Table) error { return nil }
 
-func (u reuseTimestamp) Apply(b *table.MetadataBuilder) error {
+func (t reuseTimestamp) Apply(b *table.MetadataBuilder) error {
 	s := table.Snapshot{
-		SnapshotID: -1, SequenceNumber: u.base.LastSequenceNumber(), TimestampMs: u.base.LastUpdatedMillis(),
-		FirstRowID: new(u.base.NextRowID()), AddedRows: new(int64(0)),
+		SnapshotID: -1, SequenceNumber: t.base.LastSequenceNumber(), TimestampMs: t.base.LastUpdatedMillis(),
+		FirstRowID: new(t.base.NextRowID()), AddedRows: new(int64(0)),
 	}
 	return errors.Join(b.AddSnapshot(&s), b.RemoveSnapshots([]int64{s.SnapshotID}, false))
 }

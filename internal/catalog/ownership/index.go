@@ -71,47 +71,47 @@ func (e *entry) name() string    { return tablename.String(e.ident) }
 func (e *entry) isPending() bool { return e.directories == nil && e.err == nil }
 
 // Add records a table that the caller has loaded.
-func (x *Index) Add(tbl *table.Table) {
-	x.lock()
-	defer x.mu.Unlock()
-	x.entries[tablename.Of(tbl)] = newEntry(tbl.Identifier(), metadatafile.HeaderOf(tbl))
+func (idx *Index) Add(tbl *table.Table) {
+	idx.lock()
+	defer idx.mu.Unlock()
+	idx.entries[tablename.Of(tbl)] = newEntry(tbl.Identifier(), metadatafile.HeaderOf(tbl))
 }
 
 // AddListing records the names of all tables of the catalog.
-func (x *Index) AddListing(idents []table.Identifier) {
-	x.lock()
-	defer x.mu.Unlock()
+func (idx *Index) AddListing(idents []table.Identifier) {
+	idx.lock()
+	defer idx.mu.Unlock()
 	for _, ident := range idents {
-		x.addName(ident)
+		idx.addName(ident)
 	}
-	x.isComplete = true
+	idx.isComplete = true
 }
 
-func (x *Index) lock() {
-	x.mu.Lock()
-	if x.entries == nil {
-		x.entries = map[string]*entry{}
-		x.searched = map[string]bool{}
-		x.listed = map[string]bool{}
+func (idx *Index) lock() {
+	idx.mu.Lock()
+	if idx.entries == nil {
+		idx.entries = map[string]*entry{}
+		idx.searched = map[string]bool{}
+		idx.listed = map[string]bool{}
 	}
 }
 
-func (x *Index) addName(ident table.Identifier) {
-	if name := tablename.String(ident); x.entries[name] == nil {
-		x.entries[name] = &entry{ident: ident}
+func (idx *Index) addName(ident table.Identifier) {
+	if name := tablename.String(ident); idx.entries[name] == nil {
+		idx.entries[name] = &entry{ident: ident}
 	}
 }
 
 // search extends the index around a table, and returns all that it then knows. A failed request is a part of
 // the result. The error is the cause of ctx.
-func (x *Index) search(ctx context.Context, cat Catalog, own table.Identifier, scope Scope) (*Neighbors, error) {
-	x.lock()
-	defer x.mu.Unlock()
+func (idx *Index) search(ctx context.Context, cat Catalog, own table.Identifier, scope Scope) (*Neighbors, error) {
+	idx.lock()
+	defer idx.mu.Unlock()
 
 	name := tablename.String(own)
-	if scope == Complete || !x.searched[name] {
-		spent := x.list(ctx, cat, namespaceOf(own), scope)
-		pending := slices.DeleteFunc(x.others(own), func(e *entry) bool { return !e.isPending() })
+	if scope == Complete || !idx.searched[name] {
+		spent := idx.list(ctx, cat, namespaceOf(own), scope)
+		pending := slices.DeleteFunc(idx.others(own), func(e *entry) bool { return !e.isPending() })
 		slices.SortFunc(pending, func(a, b *entry) int { return compareDistance(own, a.ident, b.ident) })
 
 		if scope == Nearest {
@@ -123,17 +123,17 @@ func (x *Index) search(ctx context.Context, cat Catalog, own table.Identifier, s
 				pending = pending[:min(loads, nearestTables)]
 			}
 		}
-		if err := cmp.Or(x.load(ctx, cat, pending, scope), context.Cause(ctx)); err != nil {
+		if err := cmp.Or(idx.load(ctx, cat, pending, scope), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
-		x.searched[name] = true
+		idx.searched[name] = true
 	}
-	return &Neighbors{catalog: cat, entries: x.others(own), isListed: x.isComplete, listErrs: slices.Clone(x.listErrs)}, nil
+	return &Neighbors{catalog: cat, entries: idx.others(own), isListed: idx.isComplete, listErrs: slices.Clone(idx.listErrs)}, nil
 }
 
 // list adds the names in a table's namespace and then those in the others. It returns the number of requests.
-func (x *Index) list(ctx context.Context, cat Catalog, namespace table.Identifier, scope Scope) (requests int) {
-	if x.isComplete && len(x.listErrs) == 0 {
+func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identifier, scope Scope) (requests int) {
+	if idx.isComplete && len(idx.listErrs) == 0 {
 		return 0
 	}
 	listCtx, limit := ctx, math.MaxInt
@@ -149,9 +149,9 @@ func (x *Index) list(ctx context.Context, cat Catalog, namespace table.Identifie
 		requests++
 		for ident, err := range listing {
 			if err == nil {
-				x.addName(ident)
+				idx.addName(ident)
 			} else if ctx.Err() == nil {
-				x.listErrs = append(x.listErrs, err)
+				idx.listErrs = append(idx.listErrs, err)
 			}
 			names++
 			if names%namesPerPage == 0 {
@@ -164,11 +164,11 @@ func (x *Index) list(ctx context.Context, cat Catalog, namespace table.Identifie
 	}
 
 	// The namespace is listed on its own, because the job may not be allowed to list namespaces.
-	if key := tablename.String(namespace); !x.listed[key] {
+	if key := tablename.String(namespace); !idx.listed[key] {
 		add(cat.ListTables(listCtx, namespace))
-		x.listed[key] = ctx.Err() == nil
+		idx.listed[key] = ctx.Err() == nil
 	}
-	if !x.isComplete && (!x.isWalked || scope == Complete) && requests <= limit {
+	if !idx.isComplete && (!idx.isWalked || scope == Complete) && requests <= limit {
 		add(cat.Walk(listCtx, func(table.Identifier) bool {
 			if requests > limit {
 				return false
@@ -176,14 +176,14 @@ func (x *Index) list(ctx context.Context, cat Catalog, namespace table.Identifie
 			requests += 2 // for its tables and its children
 			return true
 		}))
-		x.isWalked = ctx.Err() == nil
-		x.isComplete = x.isWalked && requests <= limit
+		idx.isWalked = ctx.Err() == nil
+		idx.isComplete = idx.isWalked && requests <= limit
 	}
 	return requests
 }
 
 // load replaces pending entries with loaded or failed ones.
-func (x *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope Scope) error {
+func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope Scope) error {
 	started := time.Now()
 	err := parallel.ForEach(ctx, searchConcurrency, pending, func(ctx context.Context, i int, e *entry) error {
 		if scope == Nearest && time.Since(started) > searchTimeout {
@@ -202,19 +202,19 @@ func (x *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope S
 	})
 
 	for _, e := range pending {
-		x.entries[e.name()] = e
+		idx.entries[e.name()] = e
 	}
 	return err
 }
 
 // others returns the entries of all tables but own, in no particular order. A catalog that ignores case may
 // list own under another spelling. In any other catalog, such a name is another entry.
-func (x *Index) others(own table.Identifier) []*entry {
+func (idx *Index) others(own table.Identifier) []*entry {
 	isOwn := func(e *entry) bool { return slices.Equal(e.ident, own) }
-	if x.entries[tablename.String(own)] == nil {
+	if idx.entries[tablename.String(own)] == nil {
 		isOwn = func(e *entry) bool { return slices.EqualFunc(e.ident, own, strings.EqualFold) }
 	}
-	return slices.DeleteFunc(slices.Collect(maps.Values(x.entries)), isOwn)
+	return slices.DeleteFunc(slices.Collect(maps.Values(idx.entries)), isOwn)
 }
 
 func namespaceOf(ident table.Identifier) table.Identifier { return ident[:len(ident)-1] }

@@ -64,7 +64,7 @@ func DroppedTablesCommand(tbl *table.Table, uuids []string) string {
 
 // FindOtherTables reads the start of every listed metadata file, because any of them could reveal another
 // table. It returns ErrSkipped if such a table uses tbl's location and is not a predecessor.
-func (o *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
+func (c *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
 	found := OtherTables{Nested: map[string]*metadatafile.Header{}}
 	var sharing []*metadatafile.Header
 	for _, dir := range slices.Sorted(maps.Keys(l.Metadata)) {
@@ -106,12 +106,12 @@ func (o *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *tab
 	if len(sharing) == 0 {
 		return found, nil
 	}
-	return found, o.explainSharing(ctx, tbl, sharing, l.Dropped)
+	return found, c.explainSharing(ctx, tbl, sharing, l.Dropped)
 }
 
 // explainSharing returns the error for tables that use tbl's location. dropped is as in Listing.
-func (o *Checker) explainSharing(ctx context.Context, tbl *table.Table, sharing []*metadatafile.Header, dropped []string) error {
-	neighbors, err := o.Search(ctx, tbl, Nearest)
+func (c *Checker) explainSharing(ctx context.Context, tbl *table.Table, sharing []*metadatafile.Header, dropped []string) error {
+	neighbors, err := c.Search(ctx, tbl, Nearest)
 	if err != nil {
 		return err
 	}

@@ -89,17 +89,17 @@ func NewChecker(o Options, reload func(context.Context) (*table.Table, error)) *
 }
 
 // Notes describes what the checks so far could not examine.
-func (o *Checker) Notes() []string {
-	if o.cannotList {
-		return append([]string{"metadata files cannot be listed, so commits through another catalog are not detected"}, o.gaps...)
+func (c *Checker) Notes() []string {
+	if c.cannotList {
+		return append([]string{"metadata files cannot be listed, so commits through another catalog are not detected"}, c.gaps...)
 	}
-	return o.gaps
+	return c.gaps
 }
 
 // CheckCommit returns ErrSkipped if a commit could lose the work of another catalog entry or system.
 // It costs a few requests, regardless of the size of the table and the catalog.
-func (o *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
-	_, err := o.Check(ctx, tbl, Request{Commits: true})
+func (c *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
+	_, err := c.Check(ctx, tbl, Request{Commits: true})
 	return err
 }
 
@@ -137,47 +137,47 @@ type Verdict struct {
 
 // Check returns ErrSkipped if storage shows that another catalog entry or system controls the table's files.
 // Every step calls it before it commits or deletes, but only once it has work.
-func (o *Checker) Check(ctx context.Context, tbl *table.Table, c Request) (Verdict, error) {
+func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) (Verdict, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return Verdict{}, err
 	}
 
 	// Who manages the table does not change between rounds, unlike the newest metadata file.
-	checkManager := !o.opts.AllowExternallyManaged && (!o.managerChecked || c.Deletes)
+	checkManager := !c.opts.AllowExternallyManaged && (!c.managerChecked || request.Deletes)
 	if checkManager {
 		if err := rejectOtherFormats(ctx, tbl, files); err != nil {
 			return Verdict{}, err
 		}
 	}
-	if err := rejectCopy(tbl, files, c.Deletes); err != nil {
+	if err := rejectCopy(tbl, files, request.Deletes); err != nil {
 		return Verdict{}, err
 	}
 
-	lineage, err := o.traceLineage(ctx, tbl, files, c)
+	lineage, err := c.traceLineage(ctx, tbl, files, request)
 	if errors.Is(err, outcome.ErrSkipped) {
 		// The advice for a second name comes first, because its commits must not be discarded.
-		_, searchErr := o.Search(ctx, tbl, Nearest)
+		_, searchErr := c.Search(ctx, tbl, Nearest)
 		err = cmp.Or(searchErr, err)
 	}
 	if err != nil {
 		return Verdict{}, err
 	}
-	if c.Commits {
-		if err := o.rejectMissedCommit(ctx, lineage); err != nil {
+	if request.Commits {
+		if err := c.rejectMissedCommit(ctx, lineage); err != nil {
 			return Verdict{}, err
 		}
 	}
 
 	if checkManager {
-		err = lineage.rejectVersionHint(c.Deletes)
-		o.managerChecked = err == nil
+		err = lineage.rejectVersionHint(request.Deletes)
+		c.managerChecked = err == nil
 	}
 	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs}, err
 }
 
 // traceLineage classifies the metadata files that are in storage but not in the table's metadata log.
-func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, c Request) (*metadataLineage, error) {
+func (c *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, request Request) (*metadataLineage, error) {
 	// Each Nessie branch has its own series of metadata files in the same directory.
 	if rejectNessie(tbl.Properties()) != nil {
 		return newMetadataLineage(tbl, files, nil, nil), nil
@@ -188,46 +188,46 @@ func (o *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 	requests, listCtx := errgroup.WithContext(ctx)
 	requests.Go(func() (err error) {
 		defer parallel.Recover(&err)
-		versionHints, err = readVersionHints(files, tablepath.DistinctDirs(slices.Concat(tablepath.MetadataDirs(tbl), c.VersionHintDirs)))
+		versionHints, err = readVersionHints(files, tablepath.DistinctDirs(slices.Concat(tablepath.MetadataDirs(tbl), request.VersionHintDirs)))
 		return err
 	})
 	requests.Go(func() (err error) {
 		defer parallel.Recover(&err)
-		listed, err = o.listMetadata(listCtx, tbl, files, c)
+		listed, err = c.listMetadata(listCtx, tbl, files, request)
 		return err
 	})
 	if err := requests.Wait(); err != nil {
 		return nil, fmt.Errorf("look for commits to %s that bypassed the catalog: %w", tablename.Of(tbl), err)
 	}
 
-	lineage := newMetadataLineage(tbl, files, slices.Concat(c.Versions, listed), versionHints)
-	if len(c.ListedRoots) == 0 {
+	lineage := newMetadataLineage(tbl, files, slices.Concat(request.Versions, listed), versionHints)
+	if len(request.ListedRoots) == 0 {
 		lineage.unlogged = lineage.unlogged[:min(len(lineage.unlogged), lineageLimit)]
 	}
-	lineage.entryID = sync.OnceValues(func() (string, error) { return o.opts.Catalog.EntryID(ctx, tbl.Identifier()) })
-	return lineage, lineage.resolve(ctx, o.reload)
+	lineage.entryID = sync.OnceValues(func() (string, error) { return c.opts.Catalog.EntryID(ctx, tbl.Identifier()) })
+	return lineage, lineage.resolve(ctx, c.reload)
 }
 
 // listMetadata lists the metadata files in the directories that the step has not listed. They are
 // evidence only. Unless the step deletes, only the next versions matter.
 //
 // A denied listing is not an error, because some catalogs and stores serve only requests for objects.
-func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, c Request) ([]store.Object, error) {
+func (c *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, request Request) ([]store.Object, error) {
 	namePrefixes := []string{""}
 	minVersion := 0
-	if !c.Deletes {
+	if !request.Deletes {
 		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
 		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1
 		namePrefixes = []string{fmt.Sprintf("%03d", minVersion/100), "v"}
 	}
 
 	var found []store.Object
-	covered := slices.Clone(c.ListedRoots)
+	covered := slices.Clone(request.ListedRoots)
 	for _, dir := range tablepath.MetadataDirs(tbl) {
 		if tablepath.IsUnderAny(dir, covered) {
 			continue
 		}
-		if c.Deletes {
+		if request.Deletes {
 			covered = append(covered, dir)
 		}
 
@@ -235,7 +235,7 @@ func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *sto
 			for object, err := range files.ListNamed(ctx, dir, namePrefix) {
 				switch {
 				case store.CannotList(err):
-					o.cannotList = o.cannotList || c.Deletes
+					c.cannotList = c.cannotList || request.Deletes
 				case err != nil:
 					return nil, err
 				case metadatafile.IsName(object.Path) && metadatafile.Version(object.Path) >= minVersion:
@@ -248,4 +248,4 @@ func (o *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *sto
 }
 
 // Reload loads the table's current version.
-func (o *Checker) Reload(ctx context.Context) (*table.Table, error) { return o.reload(ctx) }
+func (c *Checker) Reload(ctx context.Context) (*table.Table, error) { return c.reload(ctx) }

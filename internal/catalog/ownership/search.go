@@ -51,11 +51,11 @@ const SecondNameFix = "if both names are needed, or one is a link to the other, 
 	"and --exclude the name that writers do not use; otherwise unregister the unused name without purging its files"
 
 // Search looks for other users of tbl's files in the catalog. It fails only if ctx ends.
-func (x *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
+func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
 	if scope == Fresh {
 		return new(Index).Search(ctx, cat, tbl, Complete)
 	}
-	n, err := x.search(ctx, cat, tbl.Identifier(), scope)
+	n, err := idx.search(ctx, cat, tbl.Identifier(), scope)
 	if err != nil {
 		return nil, fmt.Errorf("search the catalog for tables that share files with %s: %w", tablename.Of(tbl), err)
 	}
@@ -101,12 +101,12 @@ func (x *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope
 
 // Search is like Index.Search, but returns ErrSkipped if the table has a second name, and adds the gaps to Notes.
 // Every step calls it before it deletes files, but only once it has files to delete.
-func (o *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*Neighbors, error) {
-	n, err := o.opts.Index.Search(ctx, o.opts.Catalog, tbl, scope)
+func (c *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*Neighbors, error) {
+	n, err := c.opts.Index.Search(ctx, c.opts.Catalog, tbl, scope)
 	if err != nil {
 		return nil, err
 	}
-	o.gaps = n.Gaps
+	c.gaps = n.Gaps
 	if n.SecondName != "" {
 		return nil, fmt.Errorf("%s is also registered as %s (uuid %s), and deleting files through one name would corrupt the other table; %s: %w",
 			tablename.Of(tbl), n.SecondName, tbl.Metadata().TableUUID(), SecondNameFix, outcome.ErrSkipped)
@@ -201,8 +201,8 @@ func (e *entry) isAliasOf(tbl *table.Table) bool {
 // OwnerOf returns the name of another table than tbl whose location or write paths overlap with dir, or "". Tables may
 // share a write path, so a directory to which tbl writes counts only inside another's location. It searches the nearest
 // tables, and fails only if ctx ends.
-func (o *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
-	n, err := o.opts.Index.search(ctx, o.opts.Catalog, tbl.Identifier(), Nearest)
+func (c *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
+	n, err := c.opts.Index.search(ctx, c.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {
 		return "", err
 	}

@@ -33,18 +33,18 @@ type otherTablesFail struct {
 	loadErr, walkErr error
 }
 
-func (c *otherTablesFail) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
-	if c.loadErr != nil && !slices.Equal(ident, c.own) {
-		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), c.loadErr)
+func (f *otherTablesFail) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
+	if f.loadErr != nil && !slices.Equal(ident, f.own) {
+		return nil, fmt.Errorf("load table %s: %w", tablename.String(ident), f.loadErr)
 	}
-	return c.Catalog.LoadHeader(ctx, ident)
+	return f.Catalog.LoadHeader(ctx, ident)
 }
 
-func (c *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
-	if c.walkErr != nil {
-		return func(yield func(table.Identifier, error) bool) { yield(nil, c.walkErr) }
+func (f *otherTablesFail) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
+	if f.walkErr != nil {
+		return func(yield func(table.Identifier, error) bool) { yield(nil, f.walkErr) }
 	}
-	return c.Catalog.Walk(ctx, within)
+	return f.Catalog.Walk(ctx, within)
 }
 
 func TestCatalogSearch_SecondNameHoldsTheTrash(t *testing.T) {

@@ -68,12 +68,12 @@ func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
 // rejectMissedCommit returns ErrSkipped if storage has a commit on top of the table's current version that
 // the catalog does not know about. Its age is irrelevant: a writer that opens the highest-numbered metadata
 // file would lose it to the step's commit.
-func (o *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) error {
+func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) error {
 	newer, err := l.findMissedCommit()
 	if err != nil || newer == nil {
 		return err
 	}
-	if hasMoved, err := o.awaitCommit(ctx, l.tbl, newer); err != nil || hasMoved {
+	if hasMoved, err := c.awaitCommit(ctx, l.tbl, newer); err != nil || hasMoved {
 		return err
 	}
 	if stillStored, err := l.files.Exists(newer.Path); err != nil || !stillStored {
@@ -81,7 +81,7 @@ func (o *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 	}
 
 	// A second name turns the doubt into evidence.
-	if _, err := o.Search(ctx, l.tbl, Nearest); err != nil {
+	if _, err := c.Search(ctx, l.tbl, Nearest); err != nil {
 		return err
 	}
 	name := tablename.Of(l.tbl)
@@ -91,14 +91,14 @@ func (o *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 }
 
 // awaitCommit waits for as long as the commit of v may be in flight. It reports whether the catalog has left tbl.
-func (o *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadatafile.Outline) (hasMoved bool, _ error) {
+func (c *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadatafile.Outline) (hasMoved bool, _ error) {
 	age := max(0, time.Since(time.UnixMilli(v.UpdatedMs)))
-	deadline := time.Now().Add(o.opts.CommitWait - age)
+	deadline := time.Now().Add(c.opts.CommitWait - age)
 	for delay := 100 * time.Millisecond; ; delay = min(2*delay, time.Second) {
 		if err := backoff.Wait(ctx, delay); err != nil {
 			return false, err
 		}
-		current, err := o.reload(ctx)
+		current, err := c.reload(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -112,7 +112,7 @@ func (o *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadata
 // FindDiscardable returns the locations of the named metadata files, which the operator takes for failed commits.
 // A name may omit the directory. The error wraps ErrSkipped if another catalog entry may use a file, and
 // ErrUsage if a file is in use or is not a version of tbl. The result is valid while tbl is the current version.
-func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
+func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return nil, err
@@ -120,12 +120,12 @@ func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 	if err := rejectCopy(tbl, files, true); err != nil {
 		return nil, err
 	}
-	lineage, err := o.traceLineage(ctx, tbl, files, Request{Deletes: true})
+	lineage, err := c.traceLineage(ctx, tbl, files, Request{Deletes: true})
 	if err != nil {
 		return nil, err
 	}
 	for _, v := range lineage.unresolved {
-		if _, err := o.awaitCommit(ctx, tbl, v); err != nil {
+		if _, err := c.awaitCommit(ctx, tbl, v); err != nil {
 			return nil, err
 		}
 	}
@@ -147,7 +147,7 @@ func (o *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 		}
 	}
 
-	neighbors, err := o.Search(ctx, tbl, Complete)
+	neighbors, err := c.Search(ctx, tbl, Complete)
 	if err == nil && neighbors.Doubt != "" {
 		return nil, fmt.Errorf("%s, so another entry may point to %s; try again later, or, if you know that none does, delete the file: %w",
 			neighbors.Doubt, textfmt.JoinTruncated(found), outcome.ErrSkipped)

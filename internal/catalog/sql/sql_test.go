@@ -229,8 +229,8 @@ func TestSQL_OpenDoesNotModifyDatabase(t *testing.T) {
 // fakeSQLiteError is a driver error with a primary or extended result code.
 type fakeSQLiteError int
 
-func (c fakeSQLiteError) Error() string { return fmt.Sprintf("SQLite result %d", int(c)) }
-func (c fakeSQLiteError) Code() int     { return int(c) }
+func (e fakeSQLiteError) Error() string { return fmt.Sprintf("SQLite result %d", int(e)) }
+func (e fakeSQLiteError) Code() int     { return int(e) }
 
 func TestIsSQLiteRejection(t *testing.T) {
 	for err, want := range map[error]bool{

@@ -34,7 +34,7 @@ func newEntryEncoder(version int, fields []field) (*entryEncoder, error) {
 // A DELETED entry has no bounds. They may hold the value of an erased row, and the entry outlives its file.
 //
 //nolint:wrapcheck // The caller names the file.
-func (c *entryEncoder) encode(e *entry, df iceberg.DataFile) (_ []byte, err error) {
+func (ee *entryEncoder) encode(e *entry, df iceberg.DataFile) (_ []byte, err error) {
 	withBounds := e.Status != int(iceberg.EntryStatusDELETED)
 	f, decoded := df.(*decodedFile)
 	if !decoded {
@@ -42,21 +42,21 @@ func (c *entryEncoder) encode(e *entry, df iceberg.DataFile) (_ []byte, err erro
 		if !withBounds {
 			e.File.LowerBounds, e.File.UpperBounds = nil, nil
 		}
-		c.buffer, err = c.whole.AppendEncode(c.buffer[:0], e)
-		return c.buffer, err
+		ee.buffer, err = ee.whole.AppendEncode(ee.buffer[:0], e)
+		return ee.buffer, err
 	}
 
-	if c.buffer, err = c.before.AppendEncode(c.buffer[:0], e); err != nil {
+	if ee.buffer, err = ee.before.AppendEncode(ee.buffer[:0], e); err != nil {
 		return nil, err
 	}
 	const null, present = 0, 2 // encoded union branches
 	for kind, encoded := range f.metrics {
 		if encoded == nil || (kind >= lowerBounds && !withBounds) {
-			c.buffer = append(c.buffer, null)
+			ee.buffer = append(ee.buffer, null)
 		} else {
-			c.buffer = append(append(c.buffer, present), encoded...)
+			ee.buffer = append(append(ee.buffer, present), encoded...)
 		}
 	}
-	c.buffer, err = c.after.AppendEncode(c.buffer, &e.File)
-	return c.buffer, err
+	ee.buffer, err = ee.after.AppendEncode(ee.buffer, &e.File)
+	return ee.buffer, err
 }

@@ -18,8 +18,8 @@ type filterResult struct {
 }
 
 // Length returns the bytes that the rewrite holds in memory: those read and those written.
-func (p *filterResult) Length() (n int64) {
-	for _, m := range p.sources {
+func (r *filterResult) Length() (n int64) {
+	for _, m := range r.sources {
 		n += 2 * m.Length()
 	}
 	return n

@@ -17,14 +17,14 @@ import (
 // singleFileIO is a read-only file system that returns the same content for every path.
 type singleFileIO []byte
 
-func (c singleFileIO) Open(string) (icebergio.File, error) {
-	return memoryFile{bytes.NewReader(c)}, nil
+func (i singleFileIO) Open(string) (icebergio.File, error) {
+	return memoryFile{bytes.NewReader(i)}, nil
 }
 func (singleFileIO) Remove(string) error { return fs.ErrPermission }
 
 type memoryFile struct{ *bytes.Reader }
 
-func (o memoryFile) Stat() (fs.FileInfo, error) { return o, nil }
+func (f memoryFile) Stat() (fs.FileInfo, error) { return f, nil }
 func (memoryFile) Close() error                 { return nil }
 func (memoryFile) Name() string                 { return "file.avro" }
 func (memoryFile) Mode() fs.FileMode            { return 0 }

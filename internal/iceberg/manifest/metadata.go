@@ -40,10 +40,10 @@ func (truncatedLogs) SnapshotLogs() iter.Seq[table.SnapshotLogEntry] {
 	return func(func(table.SnapshotLogEntry) bool) {} // iceberg-go rejects a partial log.
 }
 
-func (m truncatedLogs) PreviousFiles() iter.Seq[table.MetadataLogEntry] {
+func (l truncatedLogs) PreviousFiles() iter.Seq[table.MetadataLogEntry] {
 	return func(yield func(table.MetadataLogEntry) bool) {
-		for e := range m.Metadata.PreviousFiles() {
-			if e.TimestampMs > m.until || !yield(e) {
+		for e := range l.Metadata.PreviousFiles() {
+			if e.TimestampMs > l.until || !yield(e) {
 				return
 			}
 		}
@@ -51,8 +51,8 @@ func (m truncatedLogs) PreviousFiles() iter.Seq[table.MetadataLogEntry] {
 }
 
 // Properties never returns nil, because iceberg-go writes to the map.
-func (m truncatedLogs) Properties() iceberg.Properties {
-	if p := m.Metadata.Properties(); p != nil {
+func (l truncatedLogs) Properties() iceberg.Properties {
+	if p := l.Metadata.Properties(); p != nil {
 		return p
 	}
 	return iceberg.Properties{}

@@ -130,9 +130,9 @@ func (r *Replacement) apply(ctx context.Context, c *Commit, changes FileChanges)
 
 // removesExactly reports whether entries are the files to remove, each as often as Remove lists it. It
 // keeps a commit from dropping a duplicate entry that the caller did not account for.
-func (x FileChanges) removesExactly(entries []iceberg.ManifestEntry) bool {
+func (c FileChanges) removesExactly(entries []iceberg.ManifestEntry) bool {
 	wanted, found := make(map[string]int), make(map[string]int)
-	for _, df := range x.Remove {
+	for _, df := range c.Remove {
 		wanted[fileKey(df)]++
 	}
 	for _, e := range entries {

@@ -70,19 +70,19 @@ func ReadOutline(files icebergio.IO, location string) (*Outline, error) {
 	return v, nil
 }
 
-// Base returns the version that v was derived from. Without a metadata log, it has no file name
-// and v's own timestamp.
-func (v *Outline) Base() table.MetadataLogEntry {
-	if len(v.Log) == 0 {
-		return table.MetadataLogEntry{TimestampMs: v.UpdatedMs}
+// Base returns the version that o was derived from. Without a metadata log, it has no file name
+// and o's own timestamp.
+func (o *Outline) Base() table.MetadataLogEntry {
+	if len(o.Log) == 0 {
+		return table.MetadataLogEntry{TimestampMs: o.UpdatedMs}
 	}
-	return v.Log[len(v.Log)-1]
+	return o.Log[len(o.Log)-1]
 }
 
 // LastWrite returns the newest snapshot in which another writer changed rows, or the zero value.
-func (v *Outline) LastWrite() Snapshot {
+func (o *Outline) LastWrite() Snapshot {
 	var last Snapshot
-	for _, s := range v.Snapshots {
+	for _, s := range o.Snapshots {
 		if s.Summary.Operation != string(table.OpReplace) && s.Summary.RunID == "" && s.TimestampMs >= last.TimestampMs {
 			last = s
 		}
@@ -90,40 +90,40 @@ func (v *Outline) LastWrite() Snapshot {
 	return last
 }
 
-// HasForeignChange reports whether v differs from an earlier version in a way that compactor never
+// HasForeignChange reports whether o differs from an earlier version in a way that compactor never
 // causes: by another engine's snapshot, a tag, a rollback, or a change of schema, layout or properties.
-func (v *Outline) HasForeignChange(earlier *Outline) bool {
+func (o *Outline) HasForeignChange(earlier *Outline) bool {
 	existed := make(map[int64]bool, len(earlier.Snapshots))
 	for _, s := range earlier.Snapshots {
 		existed[s.ID] = true
 	}
-	if slices.ContainsFunc(v.Snapshots, func(s Snapshot) bool { return !existed[s.ID] && s.Summary.RunID == "" }) {
+	if slices.ContainsFunc(o.Snapshots, func(s Snapshot) bool { return !existed[s.ID] && s.Summary.RunID == "" }) {
 		return true
 	}
 
 	// Old writers record main only as the current snapshot.
-	for name, ref := range v.Heads {
+	for name, ref := range o.Heads {
 		if name != table.MainBranch && existed[ref.SnapshotID] && ref.SnapshotID != earlier.Heads[name].SnapshotID {
 			return true
 		}
 	}
-	rolledBack := existed[v.CurrentSnapshotID] && v.CurrentSnapshotID != earlier.CurrentSnapshotID
-	sameLayout := v.SchemaID == earlier.SchemaID && v.SpecID == earlier.SpecID && v.SortOrderID == earlier.SortOrderID
-	return rolledBack || !sameLayout || !maps.Equal(v.Properties, earlier.Properties)
+	rolledBack := existed[o.CurrentSnapshotID] && o.CurrentSnapshotID != earlier.CurrentSnapshotID
+	sameLayout := o.SchemaID == earlier.SchemaID && o.SpecID == earlier.SpecID && o.SortOrderID == earlier.SortOrderID
+	return rolledBack || !sameLayout || !maps.Equal(o.Properties, earlier.Properties)
 }
 
 // Snapshot returns the snapshot with the given ID, or nil.
-func (v *Outline) Snapshot(id int64) *Snapshot {
-	if i := slices.IndexFunc(v.Snapshots, func(s Snapshot) bool { return s.ID == id }); i >= 0 {
-		return &v.Snapshots[i]
+func (o *Outline) Snapshot(id int64) *Snapshot {
+	if i := slices.IndexFunc(o.Snapshots, func(s Snapshot) bool { return s.ID == id }); i >= 0 {
+		return &o.Snapshots[i]
 	}
 	return nil
 }
 
 // TableSnapshots returns the snapshots with only their IDs, parents, timestamps and manifest locations.
-func (v *Outline) TableSnapshots() []table.Snapshot {
-	snapshots := make([]table.Snapshot, len(v.Snapshots))
-	for i, s := range v.Snapshots {
+func (o *Outline) TableSnapshots() []table.Snapshot {
+	snapshots := make([]table.Snapshot, len(o.Snapshots))
+	for i, s := range o.Snapshots {
 		snapshots[i] = table.Snapshot{
 			SnapshotID: s.ID, ParentSnapshotID: s.ParentID, TimestampMs: s.TimestampMs, ManifestList: s.ManifestList, ManifestLocations: s.Manifests,
 		}

@@ -41,7 +41,7 @@ const (
 	equalityScope  = "keys in partition "
 )
 
-func (x *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
+func (idx *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
 	scope := equalityScope + e.Scope()
 	switch {
 	case table.IsDeletionVector(e.File):
@@ -65,33 +65,33 @@ func (x *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
 		}
 	}
 
-	x.All = append(x.All, e)
-	x.byScope[scope] = append(x.byScope[scope], e)
+	idx.All = append(idx.All, e)
+	idx.byScope[scope] = append(idx.byScope[scope], e)
 	return nil
 }
 
-// indexEquality builds x.equality. Call it after all deletes have been added.
-func (x *DeleteIndex) indexEquality() {
-	x.equality = make(map[string][]*Entry)
-	for scope, list := range x.byScope {
+// indexEquality builds idx.equality. Call it after all deletes have been added.
+func (idx *DeleteIndex) indexEquality() {
+	idx.equality = make(map[string][]*Entry)
+	for scope, list := range idx.byScope {
 		if !strings.HasPrefix(scope, equalityScope) {
 			continue
 		}
 		if scope != equalityScope {
-			list = slices.Concat(x.byScope[equalityScope], list)
+			list = slices.Concat(idx.byScope[equalityScope], list)
 		}
-		x.equality[scope] = slices.SortedStableFunc(slices.Values(list), func(a, b *Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
+		idx.equality[scope] = slices.SortedStableFunc(slices.Values(list), func(a, b *Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	}
 }
 
 // ForFile returns the deletes that apply to a data file.
-func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
+func (idx *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 	var out Applied
-	if len(x.All) == 0 {
+	if len(idx.All) == 0 {
 		return out, nil
 	}
 
-	for _, v := range x.byScope[vectorScope+data.Path()] {
+	for _, v := range idx.byScope[vectorScope+data.Path()] {
 		// Iceberg Java rejects such a table. Ignoring the vector would let a rewrite bring its rows back.
 		if v.Sequence < data.Sequence {
 			return out, fmt.Errorf("data file %s: its deletion vector %s has a lower sequence number; run compactor check", data.Path(), v.Path())
@@ -103,25 +103,25 @@ func (x *DeleteIndex) ForFile(data *Entry) (Applied, error) {
 	}
 
 	if out.Vector == nil {
-		for _, e := range slices.Concat(x.byScope[fileScope+data.Path()], x.byScope[partitionScope+data.Scope()]) {
+		for _, e := range slices.Concat(idx.byScope[fileScope+data.Path()], idx.byScope[partitionScope+data.Scope()]) {
 			if e.Sequence >= data.Sequence && (e.File.ReferencedDataFile() != nil || e.spansFiles() || e.boundsAdmit(data.Path())) {
 				out.Positional = append(out.Positional, e)
 			}
 		}
 	}
 
-	out.Equality = x.Equality(data)
+	out.Equality = idx.Equality(data)
 	return out, nil
 }
 
 // Equality returns the equality deletes that apply to a data file, regardless of their bounds.
-func (x *DeleteIndex) Equality(data *Entry) []*Entry {
-	return newerThan(data, x.equality[x.equalityScopeOf(data)])
+func (idx *DeleteIndex) Equality(data *Entry) []*Entry {
+	return newerThan(data, idx.equality[idx.equalityScopeOf(data)])
 }
 
-// equalityScopeOf returns the key of a data file's list in x.equality.
-func (x *DeleteIndex) equalityScopeOf(data *Entry) string {
-	if scope := equalityScope + data.Scope(); x.equality[scope] != nil {
+// equalityScopeOf returns the key of a data file's list in idx.equality.
+func (idx *DeleteIndex) equalityScopeOf(data *Entry) string {
+	if scope := equalityScope + data.Scope(); idx.equality[scope] != nil {
 		return scope
 	}
 	return equalityScope
@@ -138,13 +138,15 @@ func newerThan(data *Entry, deletes []*Entry) []*Entry {
 
 // PartitionScoped returns the position delete files that can reference any file of the partition with the
 // given Entry.Scope.
-func (x *DeleteIndex) PartitionScoped(scope string) []*Entry { return x.byScope[partitionScope+scope] }
+func (idx *DeleteIndex) PartitionScoped(scope string) []*Entry {
+	return idx.byScope[partitionScope+scope]
+}
 
 // EqualityByScope returns the equality deletes by Entry.Scope. Those that apply to all partitions
 // have the key "".
-func (x *DeleteIndex) EqualityByScope() map[string][]*Entry {
+func (idx *DeleteIndex) EqualityByScope() map[string][]*Entry {
 	out := make(map[string][]*Entry)
-	for key, deletes := range x.byScope {
+	for key, deletes := range idx.byScope {
 		if scope, isEquality := strings.CutPrefix(key, equalityScope); isEquality {
 			out[scope] = deletes
 		}
@@ -154,8 +156,8 @@ func (x *DeleteIndex) EqualityByScope() map[string][]*Entry {
 
 // FileScoped returns the deletion vectors and position deletes that reference only the data file at path,
 // one element per manifest entry.
-func (x *DeleteIndex) FileScoped(path string) []iceberg.DataFile {
-	return Files(slices.Concat(x.byScope[vectorScope+path], x.byScope[fileScope+path]))
+func (idx *DeleteIndex) FileScoped(path string) []iceberg.DataFile {
+	return Files(slices.Concat(idx.byScope[vectorScope+path], idx.byScope[fileScope+path]))
 }
 
 // Applied holds the deletes that apply to one data file.

@@ -86,11 +86,11 @@ func newIndex(tbl *table.Table, o SurveyOptions) (*index, error) {
 }
 
 // update adds the manifests of a snapshot that the index lacks.
-func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) error {
+func (idx *index) update(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile) error {
 	var data, deletes []bufferedManifest
 	for _, m := range manifests {
 		switch {
-		case x.manifests[cacheKey(m)] != nil:
+		case idx.manifests[cacheKey(m)] != nil:
 		case m.ManifestContent() == iceberg.ManifestContentData:
 			data = append(data, bufferedManifest{m})
 		default:
@@ -100,13 +100,13 @@ func (x *index) update(ctx context.Context, tbl *table.Table, reader manifest.Re
 	if len(data)+len(deletes) == 0 {
 		return nil
 	}
-	if err := x.evict(manifests); err != nil {
+	if err := idx.evict(manifests); err != nil {
 		return err
 	}
 
 	// Data files come first, because their paths decide whether the bounds of deletes can be trusted.
-	x.writtenAt = writeTimes(tbl)
-	add := func(ctx context.Context, _ int, m bufferedManifest) error { return x.add(ctx, tbl, reader, m.file) }
+	idx.writtenAt = writeTimes(tbl)
+	add := func(ctx context.Context, _ int, m bufferedManifest) error { return idx.add(ctx, tbl, reader, m.file) }
 	if err := manifest.ForEach(ctx, data, add); err != nil {
 		return err
 	}
@@ -121,11 +121,11 @@ func (m bufferedManifest) Length() int64 {
 	return m.file.Length() + int64(min(manifest.CountEntries(m.file), blockEntries))*EntryBytes
 }
 
-func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) error {
+func (idx *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reader, m iceberg.ManifestFile) error {
 	indexed := new(indexedManifest)
 	pending := make([]indexedEntry, 0, min(max(manifest.CountEntries(m), 0), blockEntries))
 	flush := func() error {
-		b, err := x.writeBlock(ctx, tbl, reader.Storage, pending)
+		b, err := idx.writeBlock(ctx, tbl, reader.Storage, pending)
 		if err != nil {
 			return err
 		}
@@ -134,12 +134,12 @@ func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reade
 		return nil
 	}
 
-	reader.Bounds = x.metrics.needed || len(x.options.Sorting.Keys) > 0
+	reader.Bounds = idx.metrics.needed || len(idx.options.Sorting.Keys) > 0
 	err := visitManifest(ctx, tbl, reader, m, func(e *Entry, df iceberg.DataFile) error {
 		if df.ContentType() == iceberg.EntryContentData {
-			x.describeData(tbl, e, df)
+			idx.describeData(tbl, e, df)
 		}
-		indexed.totals.count(e.File, x.options.SmallBytes)
+		indexed.totals.count(e.File, idx.options.SmallBytes)
 		pending = append(pending, indexedEntry{entry: e})
 		if len(pending) < blockEntries {
 			return nil
@@ -153,26 +153,26 @@ func (x *index) add(ctx context.Context, tbl *table.Table, reader manifest.Reade
 		return err
 	}
 
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.manifests[cacheKey(m)] = indexed
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	idx.manifests[cacheKey(m)] = indexed
 	return nil
 }
 
-func (x *index) describeData(tbl *table.Table, e *Entry, df iceberg.DataFile) {
-	if x.metrics.needed {
-		x.metrics.read(e, df)
+func (idx *index) describeData(tbl *table.Table, e *Entry, df iceberg.DataFile) {
+	if idx.metrics.needed {
+		idx.metrics.read(e, df)
 	}
-	e.Ranges = x.options.Sorting.Ranges(tbl.Metadata(), df)
+	e.Ranges = idx.options.Sorting.Ranges(tbl.Metadata(), df)
 	if _, rest, _ := strings.Cut(e.Path(), parquetExtension); rest != "" {
-		x.innerExtension.Store(true)
+		idx.innerExtension.Store(true)
 	}
 }
 
 // deleteReadConcurrency is how many position delete files are read at once.
 const deleteReadConcurrency = 16
 
-func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.IO, entries []indexedEntry) (*block, error) {
+func (idx *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.IO, entries []indexedEntry) (*block, error) {
 	slices.SortFunc(entries, func(a, b indexedEntry) int {
 		if byKey := strings.Compare(a.entry.PartitionKey, b.entry.PartitionKey); byKey != 0 {
 			return byKey
@@ -180,10 +180,10 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 		return strings.Compare(a.entry.Path(), b.entry.Path())
 	})
 
-	err := parallel.ForEach(ctx, deleteReadConcurrency, x.setHeaders(tbl, entries), func(ctx context.Context, _ int, e *indexedEntry) error {
-		x.deleteReads <- struct{}{}
-		defer func() { <-x.deleteReads }()
-		return x.readReferences(ctx, storage, e)
+	err := parallel.ForEach(ctx, deleteReadConcurrency, idx.setHeaders(tbl, entries), func(ctx context.Context, _ int, e *indexedEntry) error {
+		idx.deleteReads <- struct{}{}
+		defer func() { <-idx.deleteReads }()
+		return idx.readReferences(ctx, storage, e)
 	})
 	if err != nil {
 		return nil, err
@@ -195,7 +195,7 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 	var scratch body
 	for _, e := range entries {
 		start := len(bodies)
-		if bodies, err = x.appendBody(bodies, e.entry, &scratch); err != nil {
+		if bodies, err = idx.appendBody(bodies, e.entry, &scratch); err != nil {
 			return nil, err
 		}
 		e.body.size = int64(len(bodies) - start)
@@ -203,8 +203,8 @@ func (x *index) writeBlock(ctx context.Context, tbl *table.Table, storage iceio.
 	}
 
 	b := new(block)
-	if b.headers, err = x.spill.write(headers); err == nil {
-		b.bodies, err = x.spill.write(bodies)
+	if b.headers, err = idx.spill.write(headers); err == nil {
+		b.bodies, err = idx.spill.write(bodies)
 	}
 	return b, err
 }
@@ -213,20 +213,20 @@ const parquetExtension = ".parquet"
 
 // setHeaders sets the headers of entries. It returns the position delete files that must be read to
 // learn their references.
-func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*indexedEntry) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+func (idx *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*indexedEntry) {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
 	for i := range entries {
 		h, e := &entries[i].header, entries[i].entry
-		part := x.partitionOf(tbl, e)
+		part := idx.partitionOf(tbl, e)
 		*h = header{kind: kindPositions, partition: part.position, sequence: e.Sequence, paths: []manifest.PathHash{manifest.HashPath(e.Path())}}
 
 		// Equal bounds may be a truncated path, unless they end as only a whole path does.
-		boundsArePath := e.bounded && e.lowPath == e.highPath && strings.HasSuffix(e.lowPath, parquetExtension) && !x.innerExtension.Load()
+		boundsArePath := e.bounded && e.lowPath == e.highPath && strings.HasSuffix(e.lowPath, parquetExtension) && !idx.innerExtension.Load()
 		switch {
 		case e.File.ContentType() == iceberg.EntryContentData:
 			h.kind = kindData
-			part.lastWrite = max(part.lastWrite, x.writtenAt(e.fileSequence))
+			part.lastWrite = max(part.lastWrite, idx.writtenAt(e.fileSequence))
 		case e.File.ContentType() == iceberg.EntryContentEqDeletes:
 			h.kind = kindEquality
 		case e.File.ReferencedDataFile() != nil:
@@ -235,8 +235,8 @@ func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*
 			h.paths[0] = manifest.HashPath(e.lowPath)
 		case e.File.FileFormat() != iceberg.ParquetFile || len(e.File.KeyMetadata()) > 0:
 			h.kind = kindUnreadable
-		case x.references[e.Path()] != nil:
-			h.paths = x.references[e.Path()]
+		case idx.references[e.Path()] != nil:
+			h.paths = idx.references[e.Path()]
 		default:
 			unread = append(unread, &entries[i])
 		}
@@ -244,13 +244,13 @@ func (x *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*
 	return unread
 }
 
-func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
+func (idx *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
 	id := e.partitionID()
-	if position, known := x.byScope[id]; known {
+	if position, known := idx.byScope[id]; known {
 		// The Go types of the values depend on the manifest, and are part of a task's digest. They must
 		// not depend on which manifest happened to be read first.
-		part := x.partitions[position]
-		if from := e.manifest.FilePath(); x.surveyedSnapshot == 0 && from < part.valuesFrom {
+		part := idx.partitions[position]
+		if from := e.manifest.FilePath(); idx.surveyedSnapshot == 0 && from < part.valuesFrom {
 			part.values = e.File.Partition()
 			part.valuesFrom = from
 		}
@@ -258,15 +258,15 @@ func (x *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
 	}
 
 	part := &indexedPartition{
-		partitionID: id, position: uint32(len(x.partitions)), values: e.File.Partition(), valuesFrom: e.manifest.FilePath(),
+		partitionID: id, position: uint32(len(idx.partitions)), values: e.File.Partition(), valuesFrom: e.manifest.FilePath(),
 		unpartitioned: tbl.Metadata().PartitionSpecByID(id.spec).IsUnpartitioned(),
 	}
-	x.byScope[id] = part.position
-	x.partitions = append(x.partitions, part)
+	idx.byScope[id] = part.position
+	idx.partitions = append(idx.partitions, part)
 	return part
 }
 
-func (x *index) readReferences(ctx context.Context, storage iceio.IO, e *indexedEntry) error {
+func (idx *index) readReferences(ctx context.Context, storage iceio.IO, e *indexedEntry) error {
 	referenced, err := readReferencedFiles(ctx, storage, e.entry.Path())
 	if errors.Is(err, fs.ErrNotExist) { // Only the groups that need the file fail.
 		e.kind = kindUnreadable
@@ -280,38 +280,38 @@ func (x *index) readReferences(ctx context.Context, storage iceio.IO, e *indexed
 	for i, path := range referenced {
 		e.paths[i] = manifest.HashPath(path)
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.references[strings.Clone(e.entry.Path())] = e.paths
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	idx.references[strings.Clone(e.entry.Path())] = e.paths
 	return nil
 }
 
 // evict forgets the manifests that are neither surveyed nor current. If they take up most of the
 // temporary file, it moves the others to a new file.
-func (x *index) evict(current []iceberg.ManifestFile) error {
+func (idx *index) evict(current []iceberg.ManifestFile) error {
 	listed := cacheKeys(current)
-	maps.DeleteFunc(x.manifests, func(key string, m *indexedManifest) bool { return !m.surveyed && !listed[key] })
+	maps.DeleteFunc(idx.manifests, func(key string, m *indexedManifest) bool { return !m.surveyed && !listed[key] })
 
 	var extents []*extent
 	var used int64
-	for _, m := range x.manifests {
+	for _, m := range idx.manifests {
 		for _, b := range m.blocks {
 			extents = append(extents, &b.headers, &b.bodies)
 			used = used + b.headers.size + b.bodies.size
 		}
 	}
-	if x.spill.size.Load() <= 2*used {
+	if idx.spill.size.Load() <= 2*used {
 		return nil
 	}
 
-	next, err := newSpillFile(x.options.TempDir)
+	next, err := newSpillFile(idx.options.TempDir)
 	if err != nil {
 		return err
 	}
 	moved := make([]extent, len(extents))
 	var buffer []byte
 	for i, at := range extents {
-		if buffer, err = x.spill.read(*at, buffer); err == nil {
+		if buffer, err = idx.spill.read(*at, buffer); err == nil {
 			moved[i], err = next.write(buffer)
 		}
 		if err != nil {
@@ -322,15 +322,15 @@ func (x *index) evict(current []iceberg.ManifestFile) error {
 	for i, at := range extents {
 		*at = moved[i]
 	}
-	previous := x.spill
-	x.spill = next
+	previous := idx.spill
+	idx.spill = next
 	return previous.close()
 }
 
 // findMatching evaluates SurveyOptions.Where, and prunes the data manifests that their partition summaries
 // rule out. Delete manifests are never pruned, because a missed delete would restore rows.
-func (x *index) findMatching(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
-	condition := x.options.Where
+func (idx *index) findMatching(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
+	condition := idx.options.Where
 	if condition == nil {
 		return nil
 	}
@@ -339,69 +339,69 @@ func (x *index) findMatching(ctx context.Context, tbl *table.Table, manifests []
 	if err != nil {
 		return err
 	}
-	if x.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
+	if idx.matching, err = filter.MatchingFiles(ctx, tbl, condition, manifests); err != nil {
 		return err
 	}
 
-	x.pruned = make(map[string]bool)
+	idx.pruned = make(map[string]bool)
 	for _, m := range manifests {
 		if !manifest.HasDeletes(m) && !evaluator.AdmitsManifest(m) && manifest.CountEntries(m) > 0 {
-			x.pruned[m.FilePath()] = true
+			idx.pruned[m.FilePath()] = true
 		}
 	}
 	return nil
 }
 
-func (x *index) matches(path manifest.PathHash) bool {
-	return x.matching == nil || x.matching.ContainsHash(path)
+func (idx *index) matches(path manifest.PathHash) bool {
+	return idx.matching == nil || idx.matching.ContainsHash(path)
 }
 
-func (x *index) withoutPruned(manifests []iceberg.ManifestFile) []iceberg.ManifestFile {
-	return slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return x.pruned[m.FilePath()] })
+func (idx *index) withoutPruned(manifests []iceberg.ManifestFile) []iceberg.ManifestFile {
+	return slices.DeleteFunc(slices.Clone(manifests), func(m iceberg.ManifestFile) bool { return idx.pruned[m.FilePath()] })
 }
 
 // mayApplyToPruned reports whether a file in a pruned manifest may need a delete. It does not rely on the
 // partition summaries, so that an incorrect summary cannot restore rows.
-func (x *index) mayApplyToPruned(h *header) bool {
-	if len(x.pruned) == 0 {
+func (idx *index) mayApplyToPruned(h *header) bool {
+	if len(idx.pruned) == 0 {
 		return false
 	}
-	return h.kind != kindPositions || slices.ContainsFunc(h.paths, func(path manifest.PathHash) bool { return !x.matches(path) })
+	return h.kind != kindPositions || slices.ContainsFunc(h.paths, func(path manifest.PathHash) bool { return !idx.matches(path) })
 }
 
 // addNeeded indexes and returns the manifests that are not pruned. It abandons pruning if that would
 // keep the deletes of a matching partition in the table forever.
-func (x *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest.Reader, all []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
-	needed := x.withoutPruned(all)
-	if err := x.update(ctx, tbl, reader, needed); err != nil || len(x.pruned) == 0 {
+func (idx *index) addNeeded(ctx context.Context, tbl *table.Table, reader manifest.Reader, all []iceberg.ManifestFile) ([]iceberg.ManifestFile, error) {
+	needed := idx.withoutPruned(all)
+	if err := idx.update(ctx, tbl, reader, needed); err != nil || len(idx.pruned) == 0 {
 		return needed, err
 	}
-	if keeps, err := x.pruningKeepsDeletes(); err != nil || !keeps {
+	if keeps, err := idx.pruningKeepsDeletes(); err != nil || !keeps {
 		return needed, err
 	}
 
 	// Start over, because the headers of deletes depend on the paths of all data files.
-	x.pruned = nil
-	clear(x.manifests)
-	return all, x.update(ctx, tbl, reader, all)
+	idx.pruned = nil
+	clear(idx.manifests)
+	return all, idx.update(ctx, tbl, reader, all)
 }
 
 // pruningKeepsDeletes reports whether a partition with matching files has a delete that may apply to a
 // pruned file.
-func (x *index) pruningKeepsDeletes() (bool, error) {
+func (idx *index) pruningKeepsDeletes() (bool, error) {
 	matching := make(map[uint32]bool)
 	kept := make(map[uint32]bool)
 	global := false
-	for _, m := range x.manifests {
-		for h, err := range x.spill.headers(m.blocks...) {
+	for _, m := range idx.manifests {
+		for h, err := range idx.spill.headers(m.blocks...) {
 			switch {
 			case err != nil:
 				return false, err
-			case h.kind == kindData && x.matches(h.paths[0]):
+			case h.kind == kindData && idx.matches(h.paths[0]):
 				matching[h.partition] = true
-			case h.kind != kindData && x.mayApplyToPruned(h):
+			case h.kind != kindData && idx.mayApplyToPruned(h):
 				kept[h.partition] = true
-				global = global || (h.kind == kindEquality && x.partitions[h.partition].unpartitioned)
+				global = global || (h.kind == kindEquality && idx.partitions[h.partition].unpartitioned)
 			}
 		}
 	}
@@ -415,11 +415,11 @@ func (x *index) pruningKeepsDeletes() (bool, error) {
 }
 
 // appendBody encodes e. It overwrites b, which saves an allocation.
-func (x *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
+func (idx *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
 	*b = body{
 		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence, SnapshotID: e.SnapshotID, Position: e.Position,
 		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath),
-		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.ExtraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, x.metrics.allZero),
+		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.ExtraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, idx.metrics.allZero),
 	}
 	if !b.NoNaNs {
 		for id, count := range e.NaNs {
@@ -435,13 +435,13 @@ func (x *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
 }
 
 // decodeEntry is the inverse of appendBody.
-func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
+func (idx *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
 	*b = body{}
 	if _, err := bodySchema.Decode(in, b); err != nil {
 		return nil, spillError(err)
 	}
 
-	part := x.partitions[h.partition]
+	part := idx.partitions[h.partition]
 	e := &Entry{
 		File: b.File.File(part.values), Sequence: h.sequence, fileSequence: b.FileSequence, PartitionKey: part.key,
 		SnapshotID: b.SnapshotID, Position: b.Position,
@@ -449,7 +449,7 @@ func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
 		metricsLoaded: b.MetricsLoaded, ExtraMetrics: b.ExtraMetrics,
 	}
 	if b.NoNaNs {
-		e.NaNs = x.metrics.allZero
+		e.NaNs = idx.metrics.allZero
 	} else if len(b.NaNs) > 0 {
 		e.NaNs = make(map[int]int64)
 		for pair := range slices.Chunk(b.NaNs, 2) {
@@ -458,15 +458,15 @@ func (x *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
 	}
 	for _, r := range b.Ranges {
 		e.Ranges = append(e.Ranges, rowsort.Range{Low: string(r.Low), High: string(r.High), Known: r.Known, Tight: r.Tight})
-		e.rangesKey = x.rangesKey
+		e.rangesKey = idx.rangesKey
 	}
 	return e, nil
 }
 
 // readBlock returns the entries of a block that are wanted.
-func (x *index) readBlock(b *block, wanted func(*header) bool) ([]indexedEntry, error) {
+func (idx *index) readBlock(b *block, wanted func(*header) bool) ([]indexedEntry, error) {
 	var out []indexedEntry
-	for h, err := range x.spill.headers(b) {
+	for h, err := range idx.spill.headers(b) {
 		if err != nil {
 			return nil, err
 		}
@@ -482,13 +482,13 @@ func (x *index) readBlock(b *block, wanted func(*header) bool) ([]indexedEntry, 
 
 	// A block is sorted by partition, so the entries of a batch are close together.
 	first, last := out[0].body, out[len(out)-1].body
-	bodies, err := x.spill.read(extent{first.offset, last.offset + last.size - first.offset}, nil)
+	bodies, err := idx.spill.read(extent{first.offset, last.offset + last.size - first.offset}, nil)
 	if err != nil {
 		return nil, err
 	}
 	var scratch body
 	for i, e := range out {
-		if out[i].entry, err = x.decodeEntry(e.header, bodies[e.body.offset-first.offset:], &scratch); err != nil {
+		if out[i].entry, err = idx.decodeEntry(e.header, bodies[e.body.offset-first.offset:], &scratch); err != nil {
 			return nil, err
 		}
 	}

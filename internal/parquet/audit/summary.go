@@ -34,15 +34,15 @@ type summarizer struct {
 }
 
 // summarize returns the summary of a page, whose bounds alias it.
-func (z *summarizer) summarize(k kind, p *page) summary {
+func (sum *summarizer) summarize(k kind, p *page) summary {
 	s := summary{entries: int64(p.entries()), nulls: int64(p.entries() - p.present)}
-	z.findUsed(p)
+	sum.findUsed(p)
 
 	isFirst := true
-	for _, i := range z.used {
+	for _, i := range sum.used {
 		switch v := p.values.at(k, int(i)); {
 		case k == floats && isNaNKey(v.number) && p.isIndexed:
-			s.nans += int64(z.uses[i])
+			s.nans += int64(sum.uses[i])
 		case k == floats && isNaNKey(v.number):
 			s.nans++
 		case isFirst:
@@ -59,32 +59,32 @@ func (z *summarizer) summarize(k kind, p *page) summary {
 	}
 
 	if p.isIndexed {
-		for _, i := range z.used {
-			z.uses[i] = 0
+		for _, i := range sum.used {
+			sum.uses[i] = 0
 		}
 	}
 	return s
 }
 
-func (z *summarizer) findUsed(p *page) {
+func (sum *summarizer) findUsed(p *page) {
 	if !p.isIndexed {
-		z.used = resize(z.used, p.present)
-		for i := range z.used {
-			z.used[i] = int32(i)
+		sum.used = resize(sum.used, p.present)
+		for i := range sum.used {
+			sum.used[i] = int32(i)
 		}
 		return
 	}
 
-	if len(z.uses) < p.values.count {
-		z.uses = make([]int32, p.values.count)
+	if len(sum.uses) < p.values.count {
+		sum.uses = make([]int32, p.values.count)
 	}
-	uses := z.uses
-	used := z.used[:0]
+	uses := sum.uses
+	used := sum.used[:0]
 	for _, i := range p.indices {
 		uses[i]++
 		if uses[i] == 1 {
 			used = append(used, i)
 		}
 	}
-	z.used = used
+	sum.used = used
 }

@@ -145,24 +145,24 @@ func FindColumn(schema *iceberg.Schema, name string) (iceberg.NestedField, error
 	return field, nil
 }
 
-func (k column) transform() (iceberg.Transform, error) {
-	kind := strings.ToLower(k.Transform)
+func (c column) transform() (iceberg.Transform, error) {
+	kind := strings.ToLower(c.Transform)
 	switch kind {
 	case "":
 		return iceberg.IdentityTransform{}, nil
 	case "bucket", "truncate":
-		width, err := strconv.Atoi(k.Width)
+		width, err := strconv.Atoi(c.Width)
 		if err != nil || width < 1 || width > 1<<30 {
-			return nil, fmt.Errorf("%s takes a number and a column, such as %[1]s(16, id); found %q", kind, k.Width)
+			return nil, fmt.Errorf("%s takes a number and a column, such as %[1]s(16, id); found %q", kind, c.Width)
 		}
 		kind = fmt.Sprintf("%s[%d]", kind, width)
 	case "years", "months", "days", "hours", "year", "month", "day", "hour", "identity":
-		if k.Width != "" {
-			return nil, fmt.Errorf("%s takes a column and no number; found %q", kind, k.Width)
+		if c.Width != "" {
+			return nil, fmt.Errorf("%s takes a column and no number; found %q", kind, c.Width)
 		}
 		kind = strings.TrimSuffix(kind, "s")
 	default:
-		return nil, fmt.Errorf("unknown transform %q", k.Transform)
+		return nil, fmt.Errorf("unknown transform %q", c.Transform)
 	}
 	return iceberg.ParseTransform(kind) //nolint:wrapcheck // wrapped by the caller
 }

@@ -34,6 +34,6 @@ func TempFiles(dir string) func() (File, error) {
 // removeOnCloseFile is a spill file that could not be unlinked while open.
 type removeOnCloseFile struct{ *os.File }
 
-func (n removeOnCloseFile) Close() error {
-	return errors.Join(n.File.Close(), os.Remove(n.Name()))
+func (f removeOnCloseFile) Close() error {
+	return errors.Join(f.File.Close(), os.Remove(f.Name()))
 }

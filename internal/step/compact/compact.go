@@ -144,26 +144,26 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	if err == nil {
 		err = c.rejectLostDeletes(ctx, tbl)
 	}
-	switch s := c.committer; {
+	switch committer := c.committer; {
 	case err != nil:
 		return false, err
 	case found:
-		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), s.Started()); note != "" {
-			s.Result.Notes = append(s.Result.Notes, note)
+		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), committer.Started()); note != "" {
+			committer.Result.Notes = append(committer.Result.Notes, note)
 		}
-		if err := s.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
+		if err := committer.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
 			return true, err
 		}
 		var unread *snapshot.Cold
-		if s.Result.ManifestsSkipped > 0 {
+		if committer.Result.ManifestsSkipped > 0 {
 			unread = c.opts.Cold
 		}
-		return true, s.CheckMetadata(ctx, tbl, c.opts.Plan.Where, unread)
-	case len(s.Result.Skipped) > 0:
-		return false, s.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(s.Result.SkipLimitation(), outcome.ErrSkipped))
+		return true, committer.CheckMetadata(ctx, tbl, c.opts.Plan.Where, unread)
+	case len(committer.Result.Skipped) > 0:
+		return false, committer.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(committer.Result.SkipLimitation(), outcome.ErrSkipped))
 	default:
-		s.Result.Detail = c.plan.Reason
-		return false, s.Conclude(outcome.NothingToDo, result.NothingToCompact)
+		committer.Result.Detail = c.plan.Reason
+		return false, committer.Conclude(outcome.NothingToDo, result.NothingToCompact)
 	}
 }
 

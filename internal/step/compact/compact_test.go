@@ -65,14 +65,14 @@ func TestCompact_DetectsCorruptOutput(t *testing.T) {
 // a file's row count differs from its manifest entry.
 type integrityFailingRewriter struct{ *engine.Rewriter }
 
-func (s integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, _ int) ([]engine.Result, error) {
-	return s.Rewrite(ctx, tbl, files, groups)
+func (r integrityFailingRewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, _ int) ([]engine.Result, error) {
+	return r.Rewrite(ctx, tbl, files, groups)
 }
 
-func (s integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
-	results, err := s.Rewriter.Rewrite(ctx, tbl, files, groups)
+func (r integrityFailingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	results, err := r.Rewriter.Rewrite(ctx, tbl, files, groups)
 	if err == nil {
-		_, err = s.RemoveOutputs(ctx, tbl, results[:1])
+		_, err = r.RemoveOutputs(ctx, tbl, results[:1])
 		results[0].Outputs, results[0].Err = nil, fmt.Errorf("expected 29 rows, read 30: %w", outcome.ErrIntegrity)
 	}
 	return results, err
@@ -113,10 +113,10 @@ type failingRewriter struct {
 	groups int // number of groups left to fail
 }
 
-func (b *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
-	b.groups--
-	if b.groups < 0 {
-		return b.Rewriter.Rewrite(ctx, tbl, files, groups)
+func (r *failingRewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]engine.Result, error) {
+	r.groups--
+	if r.groups < 0 {
+		return r.Rewriter.Rewrite(ctx, tbl, files, groups)
 	}
 	return []engine.Result{{Group: groups[0], Err: fs.ErrNotExist}}, nil
 }

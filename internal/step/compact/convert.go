@@ -39,15 +39,15 @@ type conversionRounds struct {
 }
 
 // planned returns the conversion that will remain after the groups of the current batch are rewritten.
-func (w *conversionRounds) planned(tbl *table.Table) planner.Conversion {
-	c := w.compaction
-	return planner.NewConversion(tbl, c.plan, &w.covered, c.plan.Groups)
+func (cr *conversionRounds) planned(tbl *table.Table) planner.Conversion {
+	c := cr.compaction
+	return planner.NewConversion(tbl, c.plan, &cr.covered, c.plan.Groups)
 }
 
 // preview adds the conversion of the current batch to the plan of a dry run.
-func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
-	c := w.compaction
-	planned := w.planned(tbl)
+func (cr *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
+	c := cr.compaction
+	planned := cr.planned(tbl)
 	if len(planned.Files) == 0 {
 		return nil
 	}
@@ -58,73 +58,73 @@ func (w *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *r
 			return fmt.Errorf("plan the conversion of equality deletes of %s: %w", c.committer.Name(), err)
 		}
 		c.Tally.Skip(SkipReasons(c.committer.Name(), unusable)...)
-		w.covered.Advance(tbl)
-		w.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool {
+		cr.covered.Advance(tbl)
+		cr.covered.Exclude(slices.DeleteFunc(planned.Files, func(f snapshot.File) bool {
 			return !slices.ContainsFunc(unusable, func(s engine.SkippedFile) bool { return s.File.FilePath() == f.Data.FilePath() })
 		}))
-		planned = w.planned(tbl)
+		planned = cr.planned(tbl)
 	}
 
 	for _, d := range planned.Deletes { // Batches can share a delete.
-		w.previewed[d.Path()] = true
+		cr.previewed[d.Path()] = true
 	}
-	rep.EqualityFiles = len(w.previewed)
+	rep.EqualityFiles = len(cr.previewed)
 	rep.EstimatedRounds += min(1, len(planned.Deletes))
 	return nil
 }
 
 // run converts the equality deletes of the current batch.
-func (w *conversionRounds) run(ctx context.Context) error {
-	c := w.compaction
-	w.finished = !c.opts.Plan.ConvertDeletes || c.plan.Live.EqualityFiles == 0
-	err := c.committer.Run(ctx, commit.ClaimCommit, w)
-	w.base = nil
-	w.plan = nil
-	w.inputs = nil
+func (cr *conversionRounds) run(ctx context.Context) error {
+	c := cr.compaction
+	cr.finished = !c.opts.Plan.ConvertDeletes || c.plan.Live.EqualityFiles == 0
+	err := c.committer.Run(ctx, commit.ClaimCommit, cr)
+	cr.base = nil
+	cr.plan = nil
+	cr.inputs = nil
 	return err
 }
 
 // Pending selects the data files of the next round.
-func (w *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
-	if w.finished {
+func (cr *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
+	if cr.finished {
 		return false, nil
 	}
 
-	c := w.compaction
-	if w.base, err = c.committer.Reload(ctx); err != nil {
+	c := cr.compaction
+	if cr.base, err = c.committer.Reload(ctx); err != nil {
 		return false, err
 	}
-	if w.plan, err = tableplan.Replan(ctx, w.base, c.plan); err != nil {
+	if cr.plan, err = tableplan.Replan(ctx, cr.base, c.plan); err != nil {
 		return false, fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
-	if w.plan.Snapshot == nil || w.plan.Live.EqualityFiles == 0 {
+	if cr.plan.Snapshot == nil || cr.plan.Live.EqualityFiles == 0 {
 		return false, nil
 	}
 
-	w.covered.Advance(w.base)
-	w.inputs = planner.NextConversion(w.base, w.plan, &w.covered)
-	if len(w.inputs) > 0 {
+	cr.covered.Advance(cr.base)
+	cr.inputs = planner.NextConversion(cr.base, cr.plan, &cr.covered)
+	if len(cr.inputs) > 0 {
 		return true, nil
 	}
 
 	// A rewrite may have replaced the last data files that earlier batches did not cover.
-	deletes, err := w.covered.CoveredDeletes(w.base, w.plan.Snapshot, nil)
+	deletes, err := cr.covered.CoveredDeletes(cr.base, cr.plan.Snapshot, nil)
 	return len(deletes) > 0, err
 }
 
 // Prepare converts the selected files. It returns commit.ErrNothingToCommit if they need no new deletes and free none.
-func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	c := w.compaction
-	r.Table = w.base
-	conversion, err := c.rewriter.ConvertDeletes(ctx, w.base, r.Files, w.inputs)
+func (cr *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	c := cr.compaction
+	r.Table = cr.base
+	conversion, err := c.rewriter.ConvertDeletes(ctx, cr.base, r.Files, cr.inputs)
 	if err != nil {
 		return nil, fmt.Errorf("convert equality deletes of %s: %w", c.committer.Name(), err)
 	}
 	if err := r.CheckNotExpired(ctx, slices.Concat(conversion.Failed, errorsOf(conversion.Skipped))...); err != nil {
 		return nil, err
 	}
-	w.covered.Exclude(conversion.Unread)
-	w.skipped = append(w.skipped, SkipReasons(c.committer.Name(), conversion.Skipped)...)
+	cr.covered.Exclude(conversion.Unread)
+	cr.skipped = append(cr.skipped, SkipReasons(c.committer.Name(), conversion.Skipped)...)
 	for _, err := range conversion.Failed {
 		c.Tally.fail(planner.Skip{Subject: "conversion of equality deletes", Reason: err.Error()}, err)
 	}
@@ -134,16 +134,16 @@ func (w *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit
 	if err != nil {
 		return nil, err
 	}
-	converted := &conversionCommit{rounds: w, round: r, conversion: conversion, head: w.plan}
+	converted := &conversionCommit{rounds: cr, round: r, conversion: conversion, head: cr.plan}
 	err = converted.Rebase(ctx, tbl)
 	converted.written = r.Files.Created()
 	return converted, err
 }
 
 // cover records that a round's data files need no equality deletes from the given snapshot on.
-func (w *conversionRounds) cover(snapshotID int64, conversion *engine.Conversion) {
-	w.covered.Add(snapshotID, conversion.Covered)
-	w.finished = len(w.inputs) == 0
+func (cr *conversionRounds) cover(snapshotID int64, conversion *engine.Conversion) {
+	cr.covered.Add(snapshotID, conversion.Covered)
+	cr.finished = len(cr.inputs) == 0
 }
 
 // conversionCommit is the commit.Prepared of a conversion round.
@@ -158,11 +158,11 @@ type conversionCommit struct {
 	manifests manifest.Replacement
 }
 
-func (w *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
-	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
+func (cc *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
+	if cc.head, err = tableplan.Refresh(ctx, tbl, cc.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
 	}
-	w.changes, err = w.conversion.Rebase(ctx, tbl, w.round.Files, w.head, &w.rounds.covered)
+	cc.changes, err = cc.conversion.Rebase(ctx, tbl, cc.round.Files, cc.head, &cc.rounds.covered)
 	if errors.Is(err, engine.ErrChanged) {
 		err = outcome.Mark(commit.ErrInvalidated, err)
 	}
@@ -171,40 +171,40 @@ func (w *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 	}
 
 	// The result may rely on deletes in this snapshot, so a rollback to an earlier one must be noticed.
-	w.rounds.covered.Advance(tbl)
-	if len(w.changes.Add)+len(w.changes.Remove) == 0 {
-		w.rounds.cover(w.head.SnapshotID, w.conversion)
+	cc.rounds.covered.Advance(tbl)
+	if len(cc.changes.Add)+len(cc.changes.Remove) == 0 {
+		cc.rounds.cover(cc.head.SnapshotID, cc.conversion)
 		return commit.ErrNothingToCommit
 	}
 	return nil
 }
 
-func (w *conversionCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	summary := w.round.Summary(tbl)
+func (cc *conversionCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	summary := cc.round.Summary(tbl)
 	summary[history.KeyConversion] = "true"
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.changes, summary)
-	return staged, w.round.NewSnapshot(), err
+	staged, err := cc.manifests.Stage(ctx, tbl, cc.round.Files.InBackground(ctx), cc.changes, summary)
+	return staged, cc.round.NewSnapshot(), err
 }
 
-func (w *conversionCommit) Committed(snapshotID int64) {
-	c, removed := w.rounds.compaction, w.changes.Remove
-	w.rounds.cover(snapshotID, w.conversion)
+func (cc *conversionCommit) Committed(snapshotID int64) {
+	c, removed := cc.rounds.compaction, cc.changes.Remove
+	cc.rounds.cover(snapshotID, cc.conversion)
 
-	w.round.Result.SnapshotID = &snapshotID
+	cc.round.Result.SnapshotID = &snapshotID
 	for _, df := range removed {
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
 			c.committer.Result.DeletesConverted++
 		}
 	}
 	var added []iceberg.DataFile
-	for _, a := range w.changes.Add {
+	for _, a := range cc.changes.Add {
 		added = append(added, a.File)
 	}
-	c.Tally.commitDeletes(w.head, removed, added)
-	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
-		Int("files_in", len(removed)).Int("files_out", len(w.changes.Add)).Msg("equality deletes converted")
+	c.Tally.commitDeletes(cc.head, removed, added)
+	c.committer.Log.Info().Int("round", cc.round.Number).Int64("snapshot_id", snapshotID).
+		Int("files_in", len(removed)).Int("files_out", len(cc.changes.Add)).Msg("equality deletes converted")
 }
 
-func (w *conversionCommit) Unused(superseded []string) []string {
-	return withoutCommitted(slices.Concat(w.written, superseded), w.changes, &w.manifests)
+func (cc *conversionCommit) Unused(superseded []string) []string {
+	return withoutCommitted(slices.Concat(cc.written, superseded), cc.changes, &cc.manifests)
 }

@@ -26,12 +26,12 @@ type deleteRounds struct {
 }
 
 // Pending looks for work before the claim is acquired.
-func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
-	if w.finished {
+func (dr *deleteRounds) Pending(ctx context.Context) (bool, error) {
+	if dr.finished {
 		return false, nil
 	}
 
-	c := w.compaction
+	c := dr.compaction
 	tbl, err := c.committer.Reload(ctx)
 	if err != nil {
 		return false, err
@@ -43,8 +43,8 @@ func (w *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	return planner.NewMerges(tbl, plan, nil).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
 }
 
-func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	c, tbl := w.compaction, r.Table
+func (dr *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	c, tbl := dr.compaction, r.Table
 	plan, err := tableplan.Replan(ctx, tbl, c.plan)
 	if err != nil {
 		return nil, fmt.Errorf("plan %s under the claim: %w", c.committer.Name(), err)
@@ -61,12 +61,12 @@ func (w *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pre
 	if err := r.CheckNotExpired(ctx, errorsOf(change.Skipped)...); err != nil {
 		return nil, err
 	}
-	w.skipped = SkipReasons(c.committer.Name(), change.Skipped)
-	w.finished = change.Empty() && len(plan.Malformed) == 0
-	if w.finished {
+	dr.skipped = SkipReasons(c.committer.Name(), change.Skipped)
+	dr.finished = change.Empty() && len(plan.Malformed) == 0
+	if dr.finished {
 		return nil, nil
 	}
-	return &deleteCommit{rounds: w, round: r, written: r.Files.Created(), head: plan, change: change}, nil
+	return &deleteCommit{rounds: dr, round: r, written: r.Files.Created(), head: plan, change: change}, nil
 }
 
 // deleteCommit is the commit.Prepared of a delete round.
@@ -80,42 +80,42 @@ type deleteCommit struct {
 	manifests manifest.Replacement
 }
 
-func (w *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
-	if w.head, err = tableplan.Refresh(ctx, tbl, w.head); err != nil {
+func (dc *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
+	if dc.head, err = tableplan.Refresh(ctx, tbl, dc.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
 	}
-	if w.change, err = w.change.Rebase(ctx, tbl, w.head); err != nil {
+	if dc.change, err = dc.change.Rebase(ctx, tbl, dc.head); err != nil {
 		return fmt.Errorf("rebase delete files of %s: %w", tablename.Of(tbl), err)
 	}
-	if w.change.Empty() && len(w.head.Malformed) == 0 {
+	if dc.change.Empty() && len(dc.head.Malformed) == 0 {
 		return commit.Invalidatedf("another writer has changed the same delete files of %s", tablename.Of(tbl))
 	}
 	return nil
 }
 
-func (w *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	if err := w.rounds.compaction.keepLostDeletes(ctx, tbl, w.head, w.change.Changes()); err != nil {
+func (dc *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+	if err := dc.rounds.compaction.keepLostDeletes(ctx, tbl, dc.head, dc.change.Changes()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), w.change.Changes(), w.round.Summary(tbl))
-	return staged, w.round.NewSnapshot(), err
+	staged, err := dc.manifests.Stage(ctx, tbl, dc.round.Files.InBackground(ctx), dc.change.Changes(), dc.round.Summary(tbl))
+	return staged, dc.round.NewSnapshot(), err
 }
 
-func (w *deleteCommit) Committed(snapshotID int64) {
+func (dc *deleteCommit) Committed(snapshotID int64) {
 	// If writers add deletes as fast as rounds merge them, the rest is left for the next run.
-	rounds, remaining := w.rounds, w.change.Remaining
+	rounds, remaining := dc.rounds, dc.change.Remaining
 	shrinking := rounds.backlog == 0 || remaining < rounds.backlog
 	rounds.finished = remaining == 0 || !shrinking
 	rounds.backlog = remaining
 
 	c := rounds.compaction
-	removed := slices.Concat(w.change.Unused, w.change.Merged)
-	w.round.Result.SnapshotID = &snapshotID
-	c.Tally.commitDeletes(w.head, removed, w.change.Added)
-	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
-		Int("files_in", len(removed)).Int("files_out", len(w.change.Added)).Msg("delete files committed")
+	removed := slices.Concat(dc.change.Unused, dc.change.Merged)
+	dc.round.Result.SnapshotID = &snapshotID
+	c.Tally.commitDeletes(dc.head, removed, dc.change.Added)
+	c.committer.Log.Info().Int("round", dc.round.Number).Int64("snapshot_id", snapshotID).
+		Int("files_in", len(removed)).Int("files_out", len(dc.change.Added)).Msg("delete files committed")
 }
 
-func (w *deleteCommit) Unused(superseded []string) []string {
-	return withoutCommitted(slices.Concat(w.written, superseded), w.change.Changes(), &w.manifests)
+func (dc *deleteCommit) Unused(superseded []string) []string {
+	return withoutCommitted(slices.Concat(dc.written, superseded), dc.change.Changes(), &dc.manifests)
 }

@@ -55,11 +55,11 @@ func (c *Compaction) keepLostDeletes(ctx context.Context, tbl *table.Table, head
 }
 
 // RebaseLateDeletes implements commit.Rewrite.
-func (w *rewriteCommit) RebaseLateDeletes(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	if history.HeadString(r.Table) == fmt.Sprint(*w.round.Result.SnapshotID) {
+func (rc *rewriteCommit) RebaseLateDeletes(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	if history.HeadString(r.Table) == fmt.Sprint(*rc.round.Result.SnapshotID) {
 		return nil, nil
 	}
-	late := &lateDeleteCommit{rewrite: w, round: r}
+	late := &lateDeleteCommit{rewrite: rc, round: r}
 	if err := late.plan(ctx, r.Table); err != nil || len(late.writes) == 0 {
 		return nil, err
 	}

@@ -32,25 +32,25 @@ type rewriteRounds struct {
 	invalidated *roundCommit // the last round, until its dropped groups are requeued
 }
 
-func (w *rewriteRounds) run(ctx context.Context) error {
-	c := w.compaction
+func (rr *rewriteRounds) run(ctx context.Context) error {
+	c := rr.compaction
 	if c.opts.ClaimOnlyCommits {
-		return c.committer.Run(ctx, commit.ClaimCommit, w)
+		return c.committer.Run(ctx, commit.ClaimCommit, rr)
 	}
-	return c.committer.Run(ctx, commit.ClaimWork, w)
+	return c.committer.Run(ctx, commit.ClaimWork, rr)
 }
 
 // Pending also requeues groups and reads a large table's new manifests, including those of the previous round, so
 // that the claim need not cover that.
-func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
-	if last := w.invalidated; last != nil {
-		w.invalidated = nil
+func (rr *rewriteRounds) Pending(ctx context.Context) (bool, error) {
+	if last := rr.invalidated; last != nil {
+		rr.invalidated = nil
 		if err := last.requeue(ctx); err != nil {
 			return false, err
 		}
 	}
 
-	c := w.compaction
+	c := rr.compaction
 	if len(c.plan.Groups) == 0 || !c.plan.IsBatch() || c.opts.ClaimOnlyCommits {
 		return len(c.plan.Groups) > 0, nil
 	}
@@ -66,10 +66,10 @@ func (w *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 }
 
 // Prepare rewrites and checks as many groups as fit into one round. It returns nil if no group succeeded.
-func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
-	c := w.compaction
-	if w.workers != nil {
-		if w.pacer.opts.Parallel, err = w.workers.Slots(ctx); err != nil {
+func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
+	c := rr.compaction
+	if rr.workers != nil {
+		if rr.pacer.opts.Parallel, err = rr.workers.Slots(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -82,8 +82,8 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 
 	// The table may have changed before the claim was acquired, so the first round plans again. Later rounds only check
 	// the remaining groups against the new head. A new plan would keep selecting the files that a writer keeps replacing.
-	isFirst := r.Number == 1 && !w.replanned
-	w.replanned = true
+	isFirst := r.Number == 1 && !rr.replanned
+	rr.replanned = true
 
 	planning := tableplan.Refresh
 	if isFirst {
@@ -99,12 +99,12 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 	}
 
 	for len(c.plan.Groups) > 0 {
-		groups := c.plan.Groups[:w.pacer.roundSize(c.plan.Groups)]
+		groups := c.plan.Groups[:rr.pacer.roundSize(c.plan.Groups)]
 		if c.committer.IsOvertime() { // The group that was requeued last is the most likely to succeed.
 			groups = c.plan.Groups[len(c.plan.Groups)-1:]
 		}
 		started := time.Now()
-		results, err := w.rewrite(ctx, r, groups)
+		results, err := rr.rewrite(ctx, r, groups)
 		if err != nil {
 			return nil, fmt.Errorf("rewrite %s of %s: %w", textfmt.Count(len(groups), "group"), c.committer.Name(), err)
 		}
@@ -127,19 +127,19 @@ func (w *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.
 
 		// Try the next groups in the same round, so that failing groups do not use up the round limit.
 		c.plan.RemoveGroups(groups)
-		if maxHold := w.pacer.maxHold; maxHold > 0 && r.Elapsed() >= maxHold {
+		if maxHold := rr.pacer.maxHold; maxHold > 0 && r.Elapsed() >= maxHold {
 			break
 		}
 	}
 	return nil, nil
 }
 
-func (w *rewriteRounds) rewrite(ctx context.Context, r *commit.Round, groups []planner.Group) ([]engine.Result, error) {
-	if w.workers == nil {
-		return w.compaction.rewriter.Rewrite(ctx, r.Table, r.Files, groups)
+func (rr *rewriteRounds) rewrite(ctx context.Context, r *commit.Round, groups []planner.Group) ([]engine.Result, error) {
+	if rr.workers == nil {
+		return rr.compaction.rewriter.Rewrite(ctx, r.Table, r.Files, groups)
 	}
 	started := time.Now()
-	results, err := w.workers.Rewrite(ctx, r.Table, groups)
+	results, err := rr.workers.Rewrite(ctx, r.Table, groups)
 	r.UseEarlierFiles(outputSizes(results), started)
 	return results, err
 }
@@ -173,35 +173,35 @@ type roundCommit struct {
 	rewriteTime time.Duration
 }
 
-func (w *roundCommit) Rebase(ctx context.Context, tbl *table.Table) error {
-	err := w.rewriteCommit.Rebase(ctx, tbl)
+func (rc *roundCommit) Rebase(ctx context.Context, tbl *table.Table) error {
+	err := rc.rewriteCommit.Rebase(ctx, tbl)
 	if errors.Is(err, commit.ErrInvalidated) {
-		w.updatePlan()
+		rc.updatePlan()
 		return outcome.Mark(commit.ErrRequeued, err)
 	}
 	return err
 }
 
-func (w *roundCommit) Committed(snapshotID int64) {
-	w.rewriteCommit.Committed(snapshotID)
-	w.updatePlan()
+func (rc *roundCommit) Committed(snapshotID int64) {
+	rc.rewriteCommit.Committed(snapshotID)
+	rc.updatePlan()
 }
 
 // updatePlan removes the round's groups from the plan, except for the groups that a rebase dropped.
-func (w *roundCommit) updatePlan() {
-	c := w.compaction
-	c.rewrites.pacer.observe(w.groups, len(w.dropped), w.rewriteTime, w.round.Elapsed())
-	c.plan = w.plan
-	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(w.groups), w.wasDropped))
-	if len(w.dropped) > 0 {
-		c.rewrites.invalidated = w
+func (rc *roundCommit) updatePlan() {
+	c := rc.compaction
+	c.rewrites.pacer.observe(rc.groups, len(rc.dropped), rc.rewriteTime, rc.round.Elapsed())
+	c.plan = rc.plan
+	c.plan.RemoveGroups(slices.DeleteFunc(slices.Clone(rc.groups), rc.wasDropped))
+	if len(rc.dropped) > 0 {
+		c.rewrites.invalidated = rc
 	}
 }
 
 // requeue moves the dropped groups to the end of the plan. It may read delete files, so the claim must not be held.
-func (w *roundCommit) requeue(ctx context.Context) error {
-	c := w.compaction
-	storage, err := tableio.Open(ctx, w.round.Table)
+func (rc *roundCommit) requeue(ctx context.Context) error {
+	c := rc.compaction
+	storage, err := tableio.Open(ctx, rc.round.Table)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (w *roundCommit) requeue(ctx context.Context) error {
 	// unreadable, the next rewrite reports that.
 	hasNewDeletes := func(f snapshot.File) bool {
 		return slices.ContainsFunc(f.Applied.PositionBased(), func(d *snapshot.Entry) bool {
-			if d.Sequence <= w.rowCheck.SequenceNumber {
+			if d.Sequence <= rc.rowCheck.SequenceNumber {
 				return false
 			}
 			referenced, err := c.plan.Snapshot.ReferencedFiles(ctx, storage, d)
@@ -218,8 +218,8 @@ func (w *roundCommit) requeue(ctx context.Context) error {
 		})
 	}
 
-	for _, g := range w.groups {
-		if !w.wasDropped(g) {
+	for _, g := range rc.groups {
+		if !rc.wasDropped(g) {
 			continue
 		}
 		before := len(c.plan.Groups)
@@ -234,15 +234,15 @@ func (w *roundCommit) requeue(ctx context.Context) error {
 
 // Unused adds the outputs of dropped groups, which only this round knows. The outputs of workers are left to orphan
 // removal, because a result could name any file.
-func (w *roundCommit) Unused(superseded []string) []string {
-	if w.compaction.opts.Distributed {
-		return w.rewriteCommit.Unused(superseded)
+func (rc *roundCommit) Unused(superseded []string) []string {
+	if rc.compaction.opts.Distributed {
+		return rc.rewriteCommit.Unused(superseded)
 	}
 	unused := slices.Clone(superseded)
-	for _, r := range w.dropped {
+	for _, r := range rc.dropped {
 		unused = append(unused, manifest.Paths(r.Outputs)...)
 	}
-	return w.rewriteCommit.Unused(unused)
+	return rc.rewriteCommit.Unused(unused)
 }
 
 // rewriteCommit is the commit.Prepared of rewritten groups.
@@ -270,32 +270,32 @@ func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commi
 	return &rewriteCommit{compaction: c, round: r, plan: c.plan, results: results, rowCheck: rowCheck}, nil
 }
 
-func (w *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
-	c := w.compaction
-	head, err := tableplan.Refresh(ctx, tbl, w.plan)
+func (rc *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
+	c := rc.compaction
+	head, err := tableplan.Refresh(ctx, tbl, rc.plan)
 	if err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", c.committer.Name(), err)
 	}
-	w.dropIfFallingBehind(head)
+	rc.dropIfFallingBehind(head)
 	started := time.Now()
-	if w.rowCheck, err = c.rewriter.Rebase(ctx, tbl, w.round.Files, head, w.rowCheck, w.results); err != nil {
+	if rc.rowCheck, err = c.rewriter.Rebase(ctx, tbl, rc.round.Files, head, rc.rowCheck, rc.results); err != nil {
 		return fmt.Errorf("rebase rewrite of %s: %w", c.committer.Name(), err)
 	}
-	w.plan = head
-	w.lastRebase = time.Since(started)
+	rc.plan = head
+	rc.lastRebase = time.Since(started)
 
 	// Rebase sets Err on each result that is no longer valid. Groups share no data files, so the rest
 	// can still be committed.
 	var valid []engine.Result
-	for _, r := range w.results {
+	for _, r := range rc.results {
 		if r.Err == nil {
 			valid = append(valid, r)
 			continue
 		}
 		c.committer.Log.Warn().Err(r.Err).Str("group", r.Group.ID).Msg("group is left for a later round")
-		w.dropped = append(w.dropped, r)
+		rc.dropped = append(rc.dropped, r)
 	}
-	w.results = valid
+	rc.results = valid
 	if len(valid) == 0 {
 		return commit.Invalidatedf("other writers changed every group while it was being rewritten")
 	}
@@ -307,58 +307,58 @@ var errFallingBehind = errors.New("other writers delete its rows faster than the
 // dropIfFallingBehind invalidates the groups that have new position deletes in head, if rebasing does not catch up.
 // A rebase that outlasts its hold lets writers add more deletes. Unless there are far fewer each time, the round
 // could commit only by keeping them waiting.
-func (w *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
+func (rc *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
 	var changed []*engine.Result
 	deletes := 0
-	for i, r := range w.results {
-		if n := head.CountPositionDeletes(r.Group, w.plan.SequenceNumber); n > 0 {
-			changed = append(changed, &w.results[i])
+	for i, r := range rc.results {
+		if n := head.CountPositionDeletes(r.Group, rc.plan.SequenceNumber); n > 0 {
+			changed = append(changed, &rc.results[i])
 			deletes += n
 		}
 	}
 
-	maxHold := w.compaction.committer.Config().MaxHold
-	if outlastedHold := maxHold > 0 && w.lastRebase > max(maxHold, commit.MinCommitHold); outlastedHold && 2*deletes > w.lastDeletes {
+	maxHold := rc.compaction.committer.Config().MaxHold
+	if outlastedHold := maxHold > 0 && rc.lastRebase > max(maxHold, commit.MinCommitHold); outlastedHold && 2*deletes > rc.lastDeletes {
 		for _, r := range changed {
 			r.Err = errFallingBehind
 		}
 	}
-	w.lastDeletes = deletes
+	rc.lastDeletes = deletes
 }
 
-func (w *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
+func (rc *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
 	// Published results were not planned here, and a converter may have started since.
-	if err := streams.CheckNotStaging(tbl, w.plan.StreamMaxAge()); err != nil {
+	if err := streams.CheckNotStaging(tbl, rc.plan.StreamMaxAge()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
-	changes := engine.Changes(w.results, w.rowCheck)
-	if err := w.compaction.keepLostDeletes(ctx, tbl, w.plan, changes); err != nil {
+	changes := engine.Changes(rc.results, rc.rowCheck)
+	if err := rc.compaction.keepLostDeletes(ctx, tbl, rc.plan, changes); err != nil {
 		return table.TableCommit{}, nil, err
 	}
-	changes.SmallBytes = w.plan.Request.Options.MinFileSize
-	staged, err := w.manifests.Stage(ctx, tbl, w.round.Files.InBackground(ctx), changes, w.round.Summary(tbl))
-	return staged, w.round.NewSnapshot(), err
+	changes.SmallBytes = rc.plan.Request.Options.MinFileSize
+	staged, err := rc.manifests.Stage(ctx, tbl, rc.round.Files.InBackground(ctx), changes, rc.round.Summary(tbl))
+	return staged, rc.round.NewSnapshot(), err
 }
 
-func (w *rewriteCommit) Committed(snapshotID int64) {
-	c := w.compaction
-	rep := &w.round.Result
-	rep.Groups = len(w.results)
-	rep.Change = changeOf(w.results)
+func (rc *rewriteCommit) Committed(snapshotID int64) {
+	c := rc.compaction
+	rep := &rc.round.Result
+	rep.Groups = len(rc.results)
+	rep.Change = changeOf(rc.results)
 	rep.SnapshotID = &snapshotID
-	c.plan = w.plan
-	c.Tally.commitGroups(w.plan, w.results)
-	c.Tally.commitDeletes(w.plan, w.rowCheck.UnusedDeletes, nil)
-	c.committer.Log.Info().Int("round", w.round.Number).Int64("snapshot_id", snapshotID).
+	c.plan = rc.plan
+	c.Tally.commitGroups(rc.plan, rc.results)
+	c.Tally.commitDeletes(rc.plan, rc.rowCheck.UnusedDeletes, nil)
+	c.committer.Log.Info().Int("round", rc.round.Number).Int64("snapshot_id", snapshotID).
 		Int("files_in", rep.Change.FilesIn).Int("files_out", rep.Change.FilesOut).Msg("round committed")
 }
 
 // Unused keeps the manifests and delete files that the last request took over from an earlier one.
-func (w *rewriteCommit) Unused(superseded []string) []string {
-	return withoutCommitted(slices.Clone(superseded), engine.Changes(w.results, w.rowCheck), &w.manifests)
+func (rc *rewriteCommit) Unused(superseded []string) []string {
+	return withoutCommitted(slices.Clone(superseded), engine.Changes(rc.results, rc.rowCheck), &rc.manifests)
 }
 
-func (w *rewriteCommit) wasDropped(g planner.Group) bool { return hasResult(w.dropped, g) }
+func (rc *rewriteCommit) wasDropped(g planner.Group) bool { return hasResult(rc.dropped, g) }
 
 // withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
 func withoutCommitted(paths []string, changes manifest.FileChanges, manifests *manifest.Replacement) []string {

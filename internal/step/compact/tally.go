@@ -206,17 +206,17 @@ func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataF
 
 // conclude sets the final status. noWork is the planner's explanation of an empty plan.
 func (t *Tally) conclude(noWork string) error {
-	s, rep := t.committer, t.rep
+	committer, rep := t.committer, t.rep
 	switch unfinished := len(rep.Failed) + len(rep.Skipped); {
 	case t.Commits()+unfinished == 0:
 		rep.Detail = noWork
-		return s.Conclude(outcome.NothingToDo, result.AlreadyCompacted)
+		return committer.Conclude(outcome.NothingToDo, result.AlreadyCompacted)
 	case unfinished == 0:
-		return s.Conclude(outcome.Done, result.Compacted)
+		return committer.Conclude(outcome.Done, result.Compacted)
 	case t.Commits() == 0 && len(rep.Skipped) == 0:
-		return s.ConcludeWithError(result.Compacted, t.failure)
+		return committer.ConcludeWithError(result.Compacted, t.failure)
 	default:
-		return s.ConcludeWithError(result.Compacted, outcome.WithLimitation(rep.SkipLimitation(), outcome.ErrPartial))
+		return committer.ConcludeWithError(result.Compacted, outcome.WithLimitation(rep.SkipLimitation(), outcome.ErrPartial))
 	}
 }
 

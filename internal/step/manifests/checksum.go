@@ -20,7 +20,7 @@ type entryChecksum struct {
 // add hashes every field of an entry except its status, which a rewrite changes from added to existing,
 // and the deprecated distinct counts. Partition values are hashed independently of their encoding,
 // because type promotion may have changed it.
-func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
+func (c *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 	f := e.DataFile()
 	b := make([]byte, 0, 512)
 	b = appendNumbers(b, e.SnapshotID(), e.SequenceNum(), int64(f.ContentType()), int64(f.SpecID()), f.Count(), f.FileSizeBytes())
@@ -37,15 +37,15 @@ func (d *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 	b = appendStrings(b, noneOrOne(f.ReferencedDataFile())...)
 
 	sum := xxh3.Hash128(b)
-	d.merge(entryChecksum{hi: sum.Hi, lo: sum.Lo, n: 1})
+	c.merge(entryChecksum{hi: sum.Hi, lo: sum.Lo, n: 1})
 }
 
-func (d *entryChecksum) merge(o entryChecksum) {
-	lo, carry := bits.Add64(d.lo, o.lo, 0)
-	hi, _ := bits.Add64(d.hi, o.hi, carry)
-	d.lo = lo
-	d.hi = hi
-	d.n += o.n
+func (c *entryChecksum) merge(o entryChecksum) {
+	lo, carry := bits.Add64(c.lo, o.lo, 0)
+	hi, _ := bits.Add64(c.hi, o.hi, carry)
+	c.lo = lo
+	c.hi = hi
+	c.n += o.n
 }
 
 // appendNumbers encodes a list with its length, so that adjacent lists cannot be confused.

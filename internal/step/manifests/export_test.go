@@ -28,4 +28,4 @@ func ChecksumOf(t *testing.T, tbl *table.Table) entryChecksum {
 	return d
 }
 
-func (d *entryChecksum) Entries() int64 { return d.n }
+func (c *entryChecksum) Entries() int64 { return c.n }

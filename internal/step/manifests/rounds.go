@@ -35,35 +35,35 @@ type rounds struct {
 	created map[string]int64 // entry counts of the step's manifests that are still in the table, by path
 }
 
-func (w *rounds) Pending(context.Context) (bool, error) { return len(w.pending) > 0, nil }
+func (rs *rounds) Pending(context.Context) (bool, error) { return len(rs.pending) > 0, nil }
 
-func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	planned, err := newPlan(ctx, r.Table, w.opts, w.pending)
+func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	planned, err := newPlan(ctx, r.Table, rs.opts, rs.pending)
 	if err != nil {
 		return nil, err
 	}
-	isFirst := w.pending == nil
+	isFirst := rs.pending == nil
 	if isFirst {
-		planned.addTo(&w.committer.Result)
+		planned.addTo(&rs.committer.Result)
 	}
 	switch {
 	case len(planned.groups) > 0:
 	case isFirst:
-		return nil, w.committer.Conclude(outcome.NothingToDo, planned.emptyCode)
+		return nil, rs.committer.Conclude(outcome.NothingToDo, planned.emptyCode)
 	default:
-		clear(w.pending)
+		clear(rs.pending)
 		return nil, nil
 	}
 
-	planned, rest := planned.take(max(w.budget, minRoundCost), w.created)
-	merged, err := newRewrite(ctx, r.Table, r.Files, w.opts)
+	planned, rest := planned.take(max(rs.budget, minRoundCost), rs.created)
+	merged, err := newRewrite(ctx, r.Table, r.Files, rs.opts)
 	if err == nil {
 		err = merged.run(ctx, planned)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("rewrite manifests of %s: %w", w.committer.Name(), err)
+		return nil, fmt.Errorf("rewrite manifests of %s: %w", rs.committer.Name(), err)
 	}
-	return &mergeCommit{rounds: w, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
+	return &mergeCommit{rounds: rs, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
 }
 
 // mergeCommit is the commit.Prepared of one round.

@@ -100,55 +100,55 @@ type rounds struct {
 
 // Pending copies the next orphans to the trash while the claim is free. The step's time can end between chunks, but a
 // chunk that was copied gets its round. The first chunk always starts, so every search makes progress.
-func (w *rounds) Pending(ctx context.Context) (bool, error) {
-	for w.plan.NeedsStaging() {
-		if err := w.committer.CheckTime(ctx); err != nil && w.hasStaged {
+func (rs *rounds) Pending(ctx context.Context) (bool, error) {
+	for rs.plan.NeedsStaging() {
+		if err := rs.committer.CheckTime(ctx); err != nil && rs.hasStaged {
 			return false, err
 		}
-		w.hasStaged = true
+		rs.hasStaged = true
 
-		failures, err := w.plan.Stage(ctx)
-		w.report(failures)
+		failures, err := rs.plan.Stage(ctx)
+		rs.report(failures)
 		if err != nil {
 			return false, err
 		}
-		w.committer.AllowOvertime()
+		rs.committer.AllowOvertime()
 	}
-	return w.hasWork(), nil
+	return rs.hasWork(), nil
 }
 
-func (w *rounds) hasWork() bool { return w.plan.IsReady() && !w.budget.IsExhausted() }
+func (rs *rounds) hasWork() bool { return rs.plan.IsReady() && !rs.budget.IsExhausted() }
 
 // Prepare rechecks the plan and deletes batches. It stops when another batch would exceed MaxHold, or
 // when the round yields. A file is deleted only during the hold in which the table was rechecked.
-func (w *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
-	if err := w.plan.Recheck(ctx, r.Table); err != nil {
+func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+	if err := rs.plan.Recheck(ctx, r.Table); err != nil {
 		return nil, err
 	}
 
-	for w.hasWork() {
+	for rs.hasWork() {
 		started := time.Now()
-		if err := r.Guard(ctx, w.deleteBatch); err != nil {
+		if err := r.Guard(ctx, rs.deleteBatch); err != nil {
 			return nil, err
 		}
 
 		// Assume that the next batch takes as long as this batch.
-		if maxHold := w.committer.Config().MaxHold; maxHold > 0 && r.Elapsed()+time.Since(started) > maxHold {
+		if maxHold := rs.committer.Config().MaxHold; maxHold > 0 && r.Elapsed()+time.Since(started) > maxHold {
 			break
 		}
 	}
 	return nil, nil
 }
 
-func (w *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
-	failures, err := w.plan.DeleteBatch(ctx, deadline)
-	w.report(failures)
+func (rs *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
+	failures, err := rs.plan.DeleteBatch(ctx, deadline)
+	rs.report(failures)
 	return err
 }
 
-func (w *rounds) report(failures []store.DeleteFailure) {
+func (rs *rounds) report(failures []store.DeleteFailure) {
 	for _, f := range failures {
-		w.committer.Result.AddFailedFile(f.Path, f.Err)
+		rs.committer.Result.AddFailedFile(f.Path, f.Err)
 	}
 }
 

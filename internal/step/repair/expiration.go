@@ -167,16 +167,16 @@ func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update 
 
 // run follows the first commit, which rep describes, and adds its result to rep. A dry run only adds the plan.
 func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
-	s, pending := e.committer, rep
+	committer, pending := e.committer, rep
 	if !e.opts.DryRun {
 		pending = &result.Repair{}
 	}
-	if hasCommitted := len(s.Result.Rounds) > 0; hasCommitted {
-		if e.surveyed, err = survey(ctx, s, e.opts); err != nil {
+	if hasCommitted := len(committer.Result.Rounds) > 0; hasCommitted {
+		if e.surveyed, err = survey(ctx, committer, e.opts); err != nil {
 			return err
 		}
 	}
-	tbl, err := s.Reload(ctx)
+	tbl, err := committer.Reload(ctx)
 	if err != nil {
 		return err
 	}
@@ -193,13 +193,13 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 		for _, snapshot := range snapshots {
 			rep.Expired = append(rep.Expired, result.NewExpiredSnapshot(snapshot))
 		}
-		return s.CheckWritable(ctx, tbl)
+		return committer.CheckWritable(ctx, tbl)
 	}
 
-	expired, err := expire.Run(ctx, s.Config(), tbl, e.options(snapshots))
+	expired, err := expire.Run(ctx, committer.Config(), tbl, e.options(snapshots))
 	for _, round := range expired.Rounds {
-		round.Round = len(s.Result.Rounds) + 1
-		s.Result.AddRound(round)
+		round.Round = len(committer.Result.Rounds) + 1
+		committer.Result.AddRound(round)
 	}
 	if err != nil {
 		return err

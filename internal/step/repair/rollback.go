@@ -34,17 +34,17 @@ type rollback struct {
 	report result.Repair
 }
 
-func (r *rollback) run(ctx context.Context, s *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
+func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
 	if err := r.Rebase(ctx, tbl); err != nil {
 		return err
 	}
 	findings, err := r.checkTarget(ctx, tbl, o)
 	if err != nil {
-		return fmt.Errorf("check snapshot %d of %s: %w", r.target, s.Name(), err)
+		return fmt.Errorf("check snapshot %d of %s: %w", r.target, committer.Name(), err)
 	}
 	findings = e.adopt(findings)
 	if e.isRequested {
-		if e.surveyed, err = survey(ctx, s, o); err != nil {
+		if e.surveyed, err = survey(ctx, committer, o); err != nil {
 			return err
 		}
 	}
@@ -71,7 +71,7 @@ func (r *rollback) run(ctx context.Context, s *commit.Committer, tbl *table.Tabl
 	}
 
 	if !o.Drops.IgnoreVersions {
-		head, _, err := examine(ctx, s, tbl, Options{Memory: o.Memory, Progress: o.Progress})
+		head, _, err := examine(ctx, committer, tbl, Options{Memory: o.Memory, Progress: o.Progress})
 		if err != nil {
 			return err
 		}
@@ -80,12 +80,12 @@ func (r *rollback) run(ctx context.Context, s *commit.Committer, tbl *table.Tabl
 			return nil
 		}
 	}
-	if err := s.CheckWritable(ctx, tbl); err != nil || o.DryRun {
+	if err := committer.CheckWritable(ctx, tbl); err != nil || o.DryRun {
 		return err
 	}
 
 	e.record(ctx, tbl, &r.report)
-	return s.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, round *commit.Round) (commit.Prepared, error) {
+	return committer.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, round *commit.Round) (commit.Prepared, error) {
 		return r, r.Rebase(ctx, round.Table)
 	})
 }

@@ -153,9 +153,9 @@ func (r *restoration) fail(subject string, err error) {
 }
 
 func (r *restoration) conclude() error {
-	s, rep := r.committer, r.rep
+	committer, rep := r.committer, r.rep
 	if r.opts.Run != "" && len(r.runs) == 0 && rep.Failed == 0 {
-		return outcome.Usagef("the trash has no run %q; list its runs with compactor restore %s", r.opts.Run, textfmt.ShellQuote(s.Name()))
+		return outcome.Usagef("the trash has no run %q; list its runs with compactor restore %s", r.opts.Run, textfmt.ShellQuote(committer.Name()))
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.runs)) {
 		run := r.runs[name]
@@ -180,7 +180,7 @@ func (r *restoration) conclude() error {
 		code = result.RestorePlanned
 	}
 	if rep.Failed > 0 {
-		return s.ConcludeWithError(code, outcome.ErrPartial)
+		return committer.ConcludeWithError(code, outcome.ErrPartial)
 	}
-	return s.Conclude(status, code)
+	return committer.Conclude(status, code)
 }

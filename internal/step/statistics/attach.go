@@ -150,22 +150,22 @@ func (*attachment) Unused(superseded []string) []string { return superseded }
 // The commit response is not enough. For a snapshot that already has statistics, Lakekeeper 0.13.3
 // responds with the new file but keeps the old file in its database.
 func (a *attachment) verifyStored(ctx context.Context) error {
-	s, id := a.committer, a.file.SnapshotID
-	tbl, err := s.Reload(ctx)
+	committer, id := a.committer, a.file.SnapshotID
+	tbl, err := committer.Reload(ctx)
 	if err == nil && a.hasReplacedFile(tbl) {
 		if err := a.removeThenSet(ctx); err != nil {
 			return fmt.Errorf("replace the statistics of snapshot %d (run statistics again to finish): %w", id, err)
 		}
-		tbl, err = s.Reload(ctx)
+		tbl, err = committer.Reload(ctx)
 	}
 	if err != nil {
-		s.Result.Detail = outcome.OneLine(err)
-		return s.Conclude(outcome.Done, result.StatisticsUnverified)
+		committer.Result.Detail = outcome.OneLine(err)
+		return committer.Conclude(outcome.Done, result.StatisticsUnverified)
 	}
 
 	switch stored := storedStatisticsPath(tbl, id); {
 	case tbl.SnapshotByID(id) == nil:
-		return s.Conclude(outcome.Deferred, result.ExpiredWhileCommitting)
+		return committer.Conclude(outcome.Deferred, result.ExpiredWhileCommitting)
 	case !a.plan.needsColumns, stored == a.file.StatisticsPath:
 		read := a.plan.snapshotID
 		if a.partitionFile != nil && tbl.SnapshotByID(read) != nil && !hasPartitionStatistics(tbl.Metadata(), read) {
@@ -173,11 +173,11 @@ func (a *attachment) verifyStored(ctx context.Context) error {
 		}
 		return nil
 	case stored == "", stored == a.replacedPath:
-		s.Result.Statistics.Path = ""
+		committer.Result.Statistics.Path = ""
 		return fmt.Errorf("the catalog accepted the statistics of snapshot %d but did not store them; "+
 			"upgrade the catalog, or set statistics.enabled to false: %w", id, outcome.ErrSkipped)
 	default:
-		return s.Conclude(outcome.Deferred, result.StatisticsSetConcurrently)
+		return committer.Conclude(outcome.Deferred, result.StatisticsSetConcurrently)
 	}
 }
 

@@ -72,9 +72,9 @@ func parseAuthority(authority string) (address, error) {
 
 // url returns the URL of the container. By default, it uses the Blob endpoint that corresponds to
 // the location's Data Lake endpoint.
-func (p address) url(endpoint string) string {
-	endpoint = cmp.Or(endpoint, "https://"+strings.Replace(p.host, ".dfs.", ".blob.", 1))
-	return strings.TrimRight(endpoint, "/") + "/" + p.container
+func (a address) url(endpoint string) string {
+	endpoint = cmp.Or(endpoint, "https://"+strings.Replace(a.host, ".dfs.", ".blob.", 1))
+	return strings.TrimRight(endpoint, "/") + "/" + a.container
 }
 
 // openContainer creates a container client. It uses the first available of the operator's
@@ -162,15 +162,15 @@ var storageHost = regexp.MustCompile(`(?i)^([a-z0-9-]+\.)+(dfs|blob)\.` +
 
 // checkHost returns an error if the credentials in o must not be sent to the location's host. Unlike
 // S3 and GCS locations, an Azure location contains a host name, which the table's owner chooses.
-func (p address) checkHost(o store.AzureOptions) error {
+func (a address) checkHost(o store.AzureOptions) error {
 	switch {
 	case o.Endpoint != "" || o.ConnectionString != "":
 		return nil // The location's host is not contacted.
-	case !storageHost.MatchString(p.host):
-		return fmt.Errorf("%w: %q is not an Azure Storage host; set storage.azure.endpoint if you trust it", fs.ErrPermission, p.host)
-	case o.SASToken != "" && o.AccountName != "" && !strings.EqualFold(o.AccountName, p.account):
+	case !storageHost.MatchString(a.host):
+		return fmt.Errorf("%w: %q is not an Azure Storage host; set storage.azure.endpoint if you trust it", fs.ErrPermission, a.host)
+	case o.SASToken != "" && o.AccountName != "" && !strings.EqualFold(o.AccountName, a.account):
 		return fmt.Errorf("%w: the location is in Azure account %q, but the SAS token is for %q; check storage.azure.account_name",
-			fs.ErrPermission, p.account, o.AccountName)
+			fs.ErrPermission, a.account, o.AccountName)
 	}
 	return nil
 }

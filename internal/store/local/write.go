@@ -49,13 +49,13 @@ type draft struct {
 	isExclusive bool // Publish fails with fs.ErrExist if the target exists and the file system can tell
 }
 
-func (w *draft) Write(p []byte) (int, error) {
-	n, err := w.file.Write(p)
+func (d *draft) Write(p []byte) (int, error) {
+	n, err := d.file.Write(p)
 	return n, unwrapPathError(err)
 }
 
 // CopyRange copies in the kernel (copy_file_range), sharing blocks if the file system supports it.
-func (w *draft) CopyRange(path, version string, off, n int64) (err error) {
+func (d *draft) CopyRange(path, version string, off, n int64) (err error) {
 	osPath, err := parseLocal(path)
 	if err != nil {
 		return err
@@ -78,10 +78,10 @@ func (w *draft) CopyRange(path, version string, off, n int64) (err error) {
 	}
 
 	for n > 0 {
-		if err := context.Cause(w.ctx); err != nil {
+		if err := context.Cause(d.ctx); err != nil {
 			return err
 		}
-		written, err := w.file.ReadFrom(io.LimitReader(in, min(n, store.CopyPartSize)))
+		written, err := d.file.ReadFrom(io.LimitReader(in, min(n, store.CopyPartSize)))
 		if err == nil && written == 0 {
 			err = store.ErrObjectReplaced
 		}
@@ -95,35 +95,35 @@ func (w *draft) CopyRange(path, version string, off, n int64) (err error) {
 
 // Publish syncs the file, renames it and then syncs its directory. A crash leaves either a hidden
 // temporary file or the complete target.
-func (w *draft) Publish() error {
-	if err := w.file.Chmod(0o644); err != nil {
+func (d *draft) Publish() error {
+	if err := d.file.Chmod(0o644); err != nil {
 		return unwrapPathError(err)
 	}
-	if err := w.file.Sync(); err != nil {
+	if err := d.file.Sync(); err != nil {
 		return unwrapPathError(err)
 	}
-	if err := w.file.Close(); err != nil {
+	if err := d.file.Close(); err != nil {
 		return unwrapPathError(err)
 	}
 
-	if err := w.rename(); err != nil {
+	if err := d.rename(); err != nil {
 		return fmt.Errorf("rename: %w", err)
 	}
-	return syncDirectory(filepath.Dir(w.target))
+	return syncDirectory(filepath.Dir(d.target))
 }
 
 //nolint:wrapcheck // The caller adds the operation.
-func (w *draft) rename() error {
-	if w.isExclusive {
+func (d *draft) rename() error {
+	if d.isExclusive {
 		// Unlike a rename, a link never replaces its target. Not every file system has links.
-		switch err := os.Link(w.file.Name(), w.target); {
+		switch err := os.Link(d.file.Name(), d.target); {
 		case err == nil:
-			return os.Remove(w.file.Name())
+			return os.Remove(d.file.Name())
 		case errors.Is(err, fs.ErrExist):
 			return err
 		}
 	}
-	return os.Rename(w.file.Name(), w.target)
+	return os.Rename(d.file.Name(), d.target)
 }
 
 func syncDirectory(path string) error {
@@ -134,9 +134,9 @@ func syncDirectory(path string) error {
 	return unwrapPathError(errors.Join(dir.Sync(), dir.Close()))
 }
 
-func (w *draft) Discard() error {
-	_ = w.file.Close() // The file is being discarded and may already be closed.
-	if err := os.Remove(w.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d *draft) Discard() error {
+	_ = d.file.Close() // The file is being discarded and may already be closed.
+	if err := os.Remove(d.file.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return unwrapPathError(err)
 	}
 	return nil

@@ -95,56 +95,56 @@ type copiedRange struct {
 
 // CopyRange uses server-side copies for ranges that are large enough to form parts. It downloads the
 // rest: the bytes that complete a partially buffered part, and any remainder smaller than a part.
-func (w *draft) CopyRange(path, version string, off, n int64) error {
+func (d *draft) CopyRange(path, version string, off, n int64) error {
 	src, err := ParseObject(path)
 	if err != nil {
 		return err
 	}
 
 	for n > 0 {
-		if err := context.Cause(w.ctx); err != nil {
+		if err := context.Cause(d.ctx); err != nil {
 			return err
 		}
 
 		var consumed int64
-		buffered := int64(len(w.buf))
+		buffered := int64(len(d.buf))
 		minSize := int64(store.MinPartSize)
-		if w.backend.EqualParts {
-			minSize = w.backend.opts.PartSize
+		if d.backend.EqualParts {
+			minSize = d.backend.opts.PartSize
 		}
-		canCopy := n >= minSize && w.backend.copies.check() == nil && (w.upload == nil || w.withCopies)
+		canCopy := n >= minSize && d.backend.copies.check() == nil && (d.upload == nil || d.withCopies)
 
 		switch {
 		case canCopy && buffered == 0:
 			consumed = minSize
-			if !w.backend.EqualParts {
+			if !d.backend.EqualParts {
 				parts := (n + store.CopyPartSize - 1) / store.CopyPartSize
 				consumed = (n + parts - 1) / parts // Split evenly, so that no part is too small.
 			}
-			err = w.sendCopy(Range{src, version, off, consumed})
-		case buffered == w.backend.opts.PartSize, canCopy && buffered >= minSize:
-			err = w.sendPart()
+			err = d.sendCopy(Range{src, version, off, consumed})
+		case buffered == d.backend.opts.PartSize, canCopy && buffered >= minSize:
+			err = d.sendPart()
 		case canCopy:
 			consumed = min(n, minSize-buffered)
-			err = w.bufferRange(Range{src, version, off, consumed})
+			err = d.bufferRange(Range{src, version, off, consumed})
 		default:
-			consumed = min(n, w.backend.opts.PartSize-buffered)
-			err = w.bufferRange(Range{src, version, off, consumed})
+			consumed = min(n, d.backend.opts.PartSize-buffered)
+			err = d.bufferRange(Range{src, version, off, consumed})
 		}
 		if err != nil {
 			return err
 		}
 		off += consumed
 		n -= consumed
-		w.size += consumed
+		d.size += consumed
 	}
 	return nil
 }
 
 // bufferRange downloads a range and appends it to the buffer.
-func (w *draft) bufferRange(from Range) error {
-	data, err := w.backend.fetchAll(w.ctx, from)
-	w.buf = append(w.buf, data...)
+func (d *draft) bufferRange(from Range) error {
+	data, err := d.backend.fetchAll(d.ctx, from)
+	d.buf = append(d.buf, data...)
 	return err
 }
 
@@ -158,15 +158,15 @@ func (b *Backend) fetchAll(ctx context.Context, from Range) ([]byte, error) {
 }
 
 // sendCopy copies a part in the background.
-func (w *draft) sendCopy(from Range) error {
-	part, err := w.nextPart()
+func (d *draft) sendCopy(from Range) error {
+	part, err := d.nextPart()
 	if err != nil {
 		return err
 	}
-	w.copied = append(w.copied, copiedRange{w.size, from})
-	w.inFlight.Go(func() {
-		if err := w.copyOrUpload(part, from); err != nil {
-			w.fail(err)
+	d.copied = append(d.copied, copiedRange{d.size, from})
+	d.inFlight.Go(func() {
+		if err := d.copyOrUpload(part, from); err != nil {
+			d.fail(err)
 		}
 	})
 	return nil
@@ -174,45 +174,45 @@ func (w *draft) sendCopy(from Range) error {
 
 // copyOrUpload copies a part on the server, and falls back to downloading and uploading it. A
 // successful fallback disables further server-side copies.
-func (w *draft) copyOrUpload(part int32, from Range) error {
-	copyErr := w.backend.copies.check()
+func (d *draft) copyOrUpload(part int32, from Range) error {
+	copyErr := d.backend.copies.check()
 	if copyErr == nil {
-		if copyErr = w.requestCopy(part, from); copyErr == nil {
+		if copyErr = d.requestCopy(part, from); copyErr == nil {
 			return nil
 		}
 	}
-	if w.ctx.Err() != nil {
-		return context.Cause(w.ctx)
+	if d.ctx.Err() != nil {
+		return context.Cause(d.ctx)
 	}
 
-	w.backend.copies.fallbackMu.Lock()
-	defer w.backend.copies.fallbackMu.Unlock()
-	data, err := w.backend.fetchAll(w.ctx, from)
+	d.backend.copies.fallbackMu.Lock()
+	defer d.backend.copies.fallbackMu.Unlock()
+	data, err := d.backend.fetchAll(d.ctx, from)
 	if err == nil {
-		err = TranslateError(w.upload.PutPart(w.ctx, part, data))
+		err = TranslateError(d.upload.PutPart(d.ctx, part, data))
 	}
 	if err == nil {
-		_ = w.backend.copies.record(copyErr)
+		_ = d.backend.copies.record(copyErr)
 	}
 	return err
 }
 
 // requestCopy sends a copy request, up to MaxAttempts times. Each retry takes twice as many
 // concurrency slots as the previous attempt, which reduces the load on an overloaded object store.
-func (w *draft) requestCopy(part int32, from Range) error {
-	ctx := transport.WithRetryHistory(w.ctx)
+func (d *draft) requestCopy(part int32, from Range) error {
+	ctx := transport.WithRetryHistory(d.ctx)
 	for attempt := 1; ; attempt++ {
 		weight := int64(min(1<<(attempt-1), maxConcurrentCopies))
-		if err := w.backend.copies.slots.Acquire(w.ctx, weight); err != nil {
+		if err := d.backend.copies.slots.Acquire(d.ctx, weight); err != nil {
 			return err //nolint:wrapcheck // The caller returns the context's cause.
 		}
-		err := w.upload.CopyPart(ctx, part, from)
-		w.backend.copies.slots.Release(weight)
+		err := d.upload.CopyPart(ctx, part, from)
+		d.backend.copies.slots.Release(weight)
 
-		if err == nil || attempt >= w.backend.opts.S3.MaxAttempts || !w.backend.client.IsRetryable(err) {
+		if err == nil || attempt >= d.backend.opts.S3.MaxAttempts || !d.backend.client.IsRetryable(err) {
 			return TranslateError(err)
 		}
-		if err := waitBeforeRetry(w.ctx, attempt, err); err != nil {
+		if err := waitBeforeRetry(d.ctx, attempt, err); err != nil {
 			return err
 		}
 	}
@@ -221,17 +221,17 @@ func (w *draft) requestCopy(part int32, from Range) error {
 // verifyCopies compares the start of every copied range with its source, which must still have the
 // same version. It also checks the size of the new object. This detects copies of the wrong bytes,
 // and copies of the wrong length, which shift all the data that follows.
-func (w *draft) verifyCopies(ctx context.Context) error {
-	return parallel.ForEach(ctx, maxConcurrentCopies, w.copied, func(ctx context.Context, _ int, c copiedRange) error {
-		want, _, err := w.backend.fetch(ctx, c.from.Location, byteRange{off: c.from.Offset, length: verifyBytes}, c.from.ETag)
+func (d *draft) verifyCopies(ctx context.Context) error {
+	return parallel.ForEach(ctx, maxConcurrentCopies, d.copied, func(ctx context.Context, _ int, c copiedRange) error {
+		want, _, err := d.backend.fetch(ctx, c.from.Location, byteRange{off: c.from.Offset, length: verifyBytes}, c.from.ETag)
 		if err != nil {
 			return fmt.Errorf("read source of copied range: %w", err)
 		}
-		got, info, err := w.backend.fetch(ctx, w.loc, byteRange{off: c.offset, length: verifyBytes}, "")
+		got, info, err := d.backend.fetch(ctx, d.loc, byteRange{off: c.offset, length: verifyBytes}, "")
 		if err != nil {
 			return fmt.Errorf("read back copied range: %w", err)
 		}
-		if info.size != w.size || !bytes.Equal(want, got) {
+		if info.size != d.size || !bytes.Equal(want, got) {
 			return fmt.Errorf("the object store did not copy the requested range: offset %d of %d differs from %s/%s at offset %d",
 				c.offset, info.size, c.from.Root, c.from.Key, c.from.Offset)
 		}

@@ -42,25 +42,25 @@ type draft struct {
 }
 
 // Write buffers p. Once the object exceeds one part, it uploads full parts in the background.
-func (w *draft) Write(p []byte) (int, error) {
+func (d *draft) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
-		if err := context.Cause(w.ctx); err != nil {
+		if err := context.Cause(d.ctx); err != nil {
 			return written, err
 		}
-		if w.buf == nil && w.parts > 0 {
-			w.buf = w.backend.partBuffer()
+		if d.buf == nil && d.parts > 0 {
+			d.buf = d.backend.partBuffer()
 		}
-		n := min(len(p), int(w.backend.opts.PartSize)-len(w.buf))
-		w.buf = append(w.buf, p[:n]...)
+		n := min(len(p), int(d.backend.opts.PartSize)-len(d.buf))
+		d.buf = append(d.buf, p[:n]...)
 		p = p[n:]
 		written += n
-		w.size += int64(n)
+		d.size += int64(n)
 
 		// A full buffer is sent only when more data follows, so that an object of exactly one part
 		// still takes a single PUT.
-		if len(w.buf) == int(w.backend.opts.PartSize) && len(p) > 0 {
-			if err := w.sendPart(); err != nil {
+		if len(d.buf) == int(d.backend.opts.PartSize) && len(p) > 0 {
+			if err := d.sendPart(); err != nil {
 				return written, err
 			}
 		}
@@ -77,111 +77,111 @@ func (b *Backend) partBuffer() []byte {
 }
 
 // sendPart waits for a slot and then uploads the buffer in the background.
-func (w *draft) sendPart() error {
-	part, err := w.nextPart()
+func (d *draft) sendPart() error {
+	part, err := d.nextPart()
 	if err != nil {
 		return err
 	}
 
-	if err := w.slots.Acquire(w.ctx, 1); err != nil {
+	if err := d.slots.Acquire(d.ctx, 1); err != nil {
 		return err
 	}
 
-	body := w.buf
-	w.buf = nil
-	w.inFlight.Go(func() {
-		defer w.slots.Release(1)
-		if err := TranslateError(w.upload.PutPart(w.ctx, part, body)); err != nil {
-			w.fail(err)
+	body := d.buf
+	d.buf = nil
+	d.inFlight.Go(func() {
+		defer d.slots.Release(1)
+		if err := TranslateError(d.upload.PutPart(d.ctx, part, body)); err != nil {
+			d.fail(err)
 			return // The HTTP client may still be reading the buffer.
 		}
-		w.backend.partBuffers.Put(&body)
+		d.backend.partBuffers.Put(&body)
 	})
 	return nil
 }
 
 // nextPart allocates a part number. The first call creates the multipart upload.
-func (w *draft) nextPart() (int32, error) {
-	if w.parts == maxParts {
-		return 0, fmt.Errorf("the object is larger than %d parts of %d bytes: raise the part size", maxParts, w.backend.opts.PartSize)
+func (d *draft) nextPart() (int32, error) {
+	if d.parts == maxParts {
+		return 0, fmt.Errorf("the object is larger than %d parts of %d bytes: raise the part size", maxParts, d.backend.opts.PartSize)
 	}
 
-	if w.upload == nil {
-		w.withCopies = w.backend.copies.check() == nil
-		upload, err := w.backend.client.StartUpload(w.ctx, w.loc, w.withCopies)
+	if d.upload == nil {
+		d.withCopies = d.backend.copies.check() == nil
+		upload, err := d.backend.client.StartUpload(d.ctx, d.loc, d.withCopies)
 		if err != nil {
 			return 0, TranslateError(err)
 		}
-		w.upload = upload
+		d.upload = upload
 	}
-	w.parts++
-	return w.parts, nil
+	d.parts++
+	return d.parts, nil
 }
 
 // Publish uploads the remaining data and makes the object visible. If the context is canceled during the
 // final request, it waits for that request and returns its outcome.
-func (w *draft) Publish() error {
-	if w.upload == nil {
-		return TranslateError(w.backend.client.Put(w.publish.Bind(w.ctx), w.loc, w.buf))
+func (d *draft) Publish() error {
+	if d.upload == nil {
+		return TranslateError(d.backend.client.Put(d.publish.Bind(d.ctx), d.loc, d.buf))
 	}
 
-	if len(w.buf) > 0 {
-		if err := w.sendPart(); err != nil {
+	if len(d.buf) > 0 {
+		if err := d.sendPart(); err != nil {
 			return err
 		}
 	}
-	w.inFlight.Wait()
-	if w.ctx.Err() != nil {
-		return context.Cause(w.ctx)
+	d.inFlight.Wait()
+	if d.ctx.Err() != nil {
+		return context.Cause(d.ctx)
 	}
 
-	err := w.upload.Complete(w.publish.Bind(w.ctx), w.parts)
+	err := d.upload.Complete(d.publish.Bind(d.ctx), d.parts)
 	if errors.Is(err, ErrUploadGone) {
-		ctx, cancel := store.CleanupContext(w.ctx)
+		ctx, cancel := store.CleanupContext(d.ctx)
 		defer cancel()
-		if w.exists(ctx) {
+		if d.exists(ctx) {
 			err = nil // An earlier attempt succeeded, but its response was lost.
 		}
 	}
-	if err != nil || len(w.copied) == 0 {
+	if err != nil || len(d.copied) == 0 {
 		return TranslateError(err)
 	}
 
 	// Copied ranges can be read back only after the upload is complete.
-	if err := w.verifyCopies(w.ctx); err != nil {
-		ctx, cancel := store.CleanupContext(w.ctx)
+	if err := d.verifyCopies(d.ctx); err != nil {
+		ctx, cancel := store.CleanupContext(d.ctx)
 		defer cancel()
-		return errors.Join(err, w.remove(ctx))
+		return errors.Join(err, d.remove(ctx))
 	}
 	return nil
 }
 
 // Discard first waits for the canceled parts, so that no part arrives after the upload has been aborted.
-func (w *draft) Discard() (err error) {
-	w.inFlight.Wait()
-	ctx, cancel := store.CleanupContext(w.ctx)
+func (d *draft) Discard() (err error) {
+	d.inFlight.Wait()
+	ctx, cancel := store.CleanupContext(d.ctx)
 	defer cancel()
 
-	if w.upload != nil {
-		if err = w.upload.Abort(ctx); err != nil {
+	if d.upload != nil {
+		if err = d.upload.Abort(ctx); err != nil {
 			err = fmt.Errorf("abort upload: %w", TranslateError(err))
 		}
 	}
 	// An object of a different size predates this write and is kept.
-	if w.publish.OutcomeUnknown.Load() && w.exists(ctx) {
-		err = errors.Join(err, w.remove(ctx))
+	if d.publish.OutcomeUnknown.Load() && d.exists(ctx) {
+		err = errors.Join(err, d.remove(ctx))
 	}
 	return err
 }
 
 // exists reports whether the target object exists and has the size that was written.
-func (w *draft) exists(ctx context.Context) bool {
-	o, err := w.backend.client.Stat(ctx, w.loc)
-	return err == nil && o.Size == w.size
+func (d *draft) exists(ctx context.Context) bool {
+	o, err := d.backend.client.Stat(ctx, d.loc)
+	return err == nil && o.Size == d.size
 }
 
-func (w *draft) remove(ctx context.Context) error {
-	if err := w.backend.client.Delete(ctx, w.loc); err != nil {
+func (d *draft) remove(ctx context.Context) error {
+	if err := d.backend.client.Delete(ctx, d.loc); err != nil {
 		return fmt.Errorf("delete object of a failed write: %w", TranslateError(err))
 	}
 	return nil

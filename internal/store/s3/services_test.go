@@ -34,45 +34,45 @@ type imitation struct {
 	corruptsUploads atomic.Bool
 }
 
-func (s *imitation) RoundTrip(req *http.Request) (*http.Response, error) {
+func (i *imitation) RoundTrip(req *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(cmp.Or[io.ReadCloser](req.Body, http.NoBody))
 	if err != nil {
 		return nil, err
 	}
-	if resp := s.respond(req); resp != nil {
+	if resp := i.respond(req); resp != nil {
 		resp.Request = req
 		if req.Method == http.MethodHead {
 			resp.Body = http.NoBody
 		}
 		return resp, nil
 	}
-	if s.corruptsUploads.Load() && req.Method == http.MethodPut {
+	if i.corruptsUploads.Load() && req.Method == http.MethodPut {
 		body[0]++
 	}
 
-	target := s.lake.S3Endpoint + "/" + s.lake.Bucket + strings.TrimPrefix(req.URL.RequestURI(), "/"+s.bucket)
+	target := i.lake.S3Endpoint + "/" + i.lake.Bucket + strings.TrimPrefix(req.URL.RequestURI(), "/"+i.bucket)
 	out, err := http.NewRequestWithContext(req.Context(), req.Method, target, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	out.Header = req.Header.Clone()
-	if key, ok := strings.CutPrefix(req.Header.Get("X-Amz-Copy-Source"), s.bucket); ok {
-		out.Header.Set("X-Amz-Copy-Source", s.lake.Bucket+key)
+	if key, ok := strings.CutPrefix(req.Header.Get("X-Amz-Copy-Source"), i.bucket); ok {
+		out.Header.Set("X-Amz-Copy-Source", i.lake.Bucket+key)
 	}
-	keys := aws.Credentials{AccessKeyID: s.lake.AccessKey, SecretAccessKey: s.lake.SecretKey}
-	if err := v4.NewSigner().SignHTTP(req.Context(), keys, out, req.Header.Get("X-Amz-Content-Sha256"), "s3", s.lake.Region, time.Now()); err != nil {
+	keys := aws.Credentials{AccessKeyID: i.lake.AccessKey, SecretAccessKey: i.lake.SecretKey}
+	if err := v4.NewSigner().SignHTTP(req.Context(), keys, out, req.Header.Get("X-Amz-Content-Sha256"), "s3", i.lake.Region, time.Now()); err != nil {
 		return nil, err
 	}
 	return (&http.Transport{DisableKeepAlives: true}).RoundTrip(out)
 }
 
 // connect returns a backend in us-east-1 that knows nothing about the service yet, and never retries.
-func (s *imitation) connect(t *testing.T) *Backend {
+func (i *imitation) connect(t *testing.T) *Backend {
 	t.Helper()
-	c := newConnector(t, store.S3Options{Endpoint: s.endpoint, MaxAttempts: 1})
+	c := newConnector(t, store.S3Options{Endpoint: i.endpoint, MaxAttempts: 1})
 	c.Options.PartSize = store.MinPartSize
 	httpClient := c.Pool.HTTP(nil)
-	httpClient.Transport = s
+	httpClient.Transport = i
 	cfg := aws.Config{Region: "us-east-1", Credentials: credentials.NewStaticCredentialsProvider("k", "s", "")}
 	b, err := c.newBackend(cfg, settings{S3Options: c.Options.S3}, httpClient, nil)
 	require.NoError(t, err)

@@ -16,19 +16,19 @@ type Watched struct {
 }
 
 // Open implements iceio.IO.
-func (s *Watched) Open(path string) (iceio.File, error) {
-	s.LastPath = path
-	file, err := s.IO.Open(path)
+func (w *Watched) Open(path string) (iceio.File, error) {
+	w.LastPath = path
+	file, err := w.IO.Open(path)
 	if err != nil {
-		s.Err = err
-		return nil, s.Err
+		w.Err = err
+		return nil, w.Err
 	}
-	return watchedFile{file, s}, nil
+	return watchedFile{file, w}, nil
 }
 
-func (s *Watched) observe(n int, err error) (int, error) {
+func (w *Watched) observe(n int, err error) (int, error) {
 	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
-		s.Err = err
+		w.Err = err
 	}
 	return n, err
 }

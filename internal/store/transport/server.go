@@ -13,19 +13,19 @@ type Server struct {
 	name   atomic.Pointer[string]
 }
 
-func (c *Server) observe(resp *http.Response) {
+func (s *Server) observe(resp *http.Response) {
 	if name := resp.Header.Get("Server"); name != "" {
-		c.name.Store(&name)
+		s.name.Store(&name)
 	}
 	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		d := time.Until(at)
-		c.offset.Store(&d)
+		s.offset.Store(&d)
 	}
 }
 
 // Now returns the server's current time, or the zero time before its first response.
-func (c *Server) Now() time.Time {
-	if d := c.offset.Load(); d != nil {
+func (s *Server) Now() time.Time {
+	if d := s.offset.Load(); d != nil {
 		return time.Now().Add(*d)
 	}
 	return time.Time{}
@@ -34,16 +34,16 @@ func (c *Server) Now() time.Time {
 // ClockOffset returns how far the object store's clock was ahead of the local clock at its latest
 // response, to about a second. The offset is unknown until a response includes a Date header, and
 // is always unknown for local files.
-func (c *Server) ClockOffset() (ahead time.Duration, known bool) {
-	if d := c.offset.Load(); d != nil {
+func (s *Server) ClockOffset() (ahead time.Duration, known bool) {
+	if d := s.offset.Load(); d != nil {
 		return *d, true
 	}
 	return 0, false
 }
 
 // Name returns the object store's Server response header, or "" if it has sent none.
-func (c *Server) Name() string {
-	if name := c.name.Load(); name != nil {
+func (s *Server) Name() string {
+	if name := s.name.Load(); name != nil {
 		return *name
 	}
 	return ""

@@ -110,7 +110,7 @@ var expireGuards = []guard{
 	{
 		name:        "an unconfirmed cleanup is resumed only if its own commit applied",
 		file:        "internal/gc/cleanup_record.go",
-		snippet:     "if r.UnconfirmedOn != \"\" {",
+		snippet:     "if d.UnconfirmedOn != \"\" {",
 		replacement: "if false {",
 		test:        "TestCleanup_LeavesKeptFiles",
 	},

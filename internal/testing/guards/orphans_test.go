@@ -5,7 +5,7 @@ var orphansGuards = []guard{
 	{
 		name:        "orphan removal enforces a minimum age",
 		file:        "internal/gc/orphans.go",
-		snippet:     "if s.opts.OlderThan < MinOrphanAge && !s.opts.RiskInFlight {",
+		snippet:     "if o.opts.OlderThan < MinOrphanAge && !o.opts.RiskInFlight {",
 		replacement: "if false {",
 		test:        "TestOrphans_KeepsInFlightFiles",
 	},
@@ -35,7 +35,7 @@ var orphansGuards = []guard{
 	{
 		name:        "orphan removal deletes only the kinds of file that Iceberg writes",
 		file:        "internal/gc/orphans_otherfiles.go",
-		snippet:     "if s.opts.IncludeOtherFiles {",
+		snippet:     "if o.opts.IncludeOtherFiles {",
 		replacement: "if true {",
 		test:        "TestOrphans_KeepsOtherKindsOfFile",
 	},

@@ -5,14 +5,14 @@ var ownershipGuards = []guard{
 	{
 		name:        "a name that differs only in case is another catalog entry",
 		file:        "internal/catalog/ownership/index.go",
-		snippet:     "if x.entries[tablename.String(own)] == nil {",
+		snippet:     "if idx.entries[tablename.String(own)] == nil {",
 		replacement: "if true {",
 		test:        "TestIndex_OmitsOneSpellingOfTheTable",
 	},
 	{
 		name:        "every namespace is searched for tables that share files",
 		file:        "internal/catalog/ownership/index.go",
-		snippet:     "if !x.isComplete && (!x.isWalked || scope == Complete) && requests <= limit {",
+		snippet:     "if !idx.isComplete && (!idx.isWalked || scope == Complete) && requests <= limit {",
 		replacement: "if false {",
 		test:        "TestOwnership_AnotherTableWritesIntoTheLocation",
 	},

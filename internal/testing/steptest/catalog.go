@@ -24,41 +24,41 @@ type Catalog struct {
 }
 
 // LoadTable loads a table, subject to the hooks.
-func (h *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
-	if h.BeforeLoad != nil {
-		h.BeforeLoad()
+func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+	if c.BeforeLoad != nil {
+		c.BeforeLoad()
 	}
-	if h.FailingLoads > 0 {
-		h.FailingLoads--
+	if c.FailingLoads > 0 {
+		c.FailingLoads--
 		return nil, errors.New("catalog unavailable")
 	}
 
-	tbl, err := h.Catalog.LoadTable(ctx, ident)
-	if err == nil && h.AfterLoad != nil {
-		tbl = h.AfterLoad(tbl)
+	tbl, err := c.Catalog.LoadTable(ctx, ident)
+	if err == nil && c.AfterLoad != nil {
+		tbl = c.AfterLoad(tbl)
 	}
 	return tbl, err
 }
 
 // CommitTable counts a commit and sends it, subject to the hooks.
-func (h *Catalog) CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement,
+func (c *Catalog) CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement,
 	updates []table.Update,
 ) (table.Metadata, string, error) {
-	h.Commits++
-	if h.BeforeCommit != nil {
-		h.BeforeCommit()
+	c.Commits++
+	if c.BeforeCommit != nil {
+		c.BeforeCommit()
 	}
-	if err := h.NextCommitErr; err != nil {
-		h.NextCommitErr = nil
+	if err := c.NextCommitErr; err != nil {
+		c.NextCommitErr = nil
 		return nil, "", err
 	}
 
-	meta, loc, err := h.Catalog.CommitTable(ctx, ident, reqs, updates)
-	if h.AfterCommit != nil {
-		h.AfterCommit()
+	meta, loc, err := c.Catalog.CommitTable(ctx, ident, reqs, updates)
+	if c.AfterCommit != nil {
+		c.AfterCommit()
 	}
-	if h.ReplaceCommitErr != nil {
-		err = h.ReplaceCommitErr(err)
+	if c.ReplaceCommitErr != nil {
+		err = c.ReplaceCommitErr(err)
 	}
 	return meta, loc, err
 }

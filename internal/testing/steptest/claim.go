@@ -89,39 +89,39 @@ type grant struct {
 	isLate       bool
 }
 
-func (c *grant) Context() context.Context { return c.ctx }
+func (g *grant) Context() context.Context { return g.ctx }
 
-func (c *grant) Verify(context.Context) (time.Time, error) {
-	if c.claimer.OnVerify != nil {
-		c.claimer.OnVerify()
+func (g *grant) Verify(context.Context) (time.Time, error) {
+	if g.claimer.OnVerify != nil {
+		g.claimer.OnVerify()
 	}
-	if c.ctx.Err() != nil {
+	if g.ctx.Err() != nil {
 		return time.Time{}, outcome.ErrClaimLost
 	}
-	return time.Now().Add(10 * time.Second), c.claimer.VerifyErr
+	return time.Now().Add(10 * time.Second), g.claimer.VerifyErr
 }
 
-func (c *grant) IsRecent() bool {
-	return !c.isLate && (c.claimer.AckAge == 0 || c.isKeptRecent || time.Since(c.granted) <= c.claimer.AckAge)
+func (g *grant) IsRecent() bool {
+	return !g.isLate && (g.claimer.AckAge == 0 || g.isKeptRecent || time.Since(g.granted) <= g.claimer.AckAge)
 }
 
-func (c *grant) Contended(context.Context) (bool, error) {
-	c.claimer.mu.Lock()
-	defer c.claimer.mu.Unlock()
-	return c.claimer.contended, nil
+func (g *grant) Contended(context.Context) (bool, error) {
+	g.claimer.mu.Lock()
+	defer g.claimer.mu.Unlock()
+	return g.claimer.contended, nil
 }
 
-func (c *grant) Release(context.Context) error {
-	c.claimer.mu.Lock()
-	wasHeld := c.claimer.holder == c
+func (g *grant) Release(context.Context) error {
+	g.claimer.mu.Lock()
+	wasHeld := g.claimer.holder == g
 	if wasHeld {
-		c.claimer.holder = nil
+		g.claimer.holder = nil
 	}
-	c.claimer.mu.Unlock()
+	g.claimer.mu.Unlock()
 
-	c.cancel(errors.New("released"))
-	if wasHeld && c.claimer.OnRelease != nil {
-		c.claimer.OnRelease()
+	g.cancel(errors.New("released"))
+	if wasHeld && g.claimer.OnRelease != nil {
+		g.claimer.OnRelease()
 	}
 	return nil
 }

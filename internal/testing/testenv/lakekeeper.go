@@ -82,7 +82,7 @@ type document map[string]json.RawMessage
 
 // ServeHTTP handles a catalog request. It splits the path before unescaping it, because names may
 // contain slashes.
-func (k *lakekeeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *lakekeeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rest, _ := strings.CutPrefix(r.URL.EscapedPath(), "/v1/")
 	parts := strings.Split(rest, "/")
 	for i, p := range parts {
@@ -96,7 +96,7 @@ func (k *lakekeeper) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, response := http.StatusOK, any(nil)
 	apiErr := validateBody(r, parts, body)
 	if apiErr == nil {
-		status, response, apiErr = k.route(r, parts, body)
+		status, response, apiErr = l.route(r, parts, body)
 	}
 
 	w.Header().Set("Cache-Control", "private")
@@ -156,33 +156,33 @@ func requiredArrays(parts []string) []string {
 	return nil
 }
 
-func (k *lakekeeper) route(r *http.Request, parts []string, body []byte) (int, any, *apiError) {
+func (l *lakekeeper) route(r *http.Request, parts []string, body []byte) (int, any, *apiError) {
 	switch {
 	case parts[0] == "config":
-		return k.handleConfig(r)
+		return l.handleConfig(r)
 	case parts[0] == "oauth":
-		return k.forward(r, "/v1/oauth/tokens", body)
+		return l.forward(r, "/v1/oauth/tokens", body)
 	case parts[0] == "signer":
-		return k.handleSign(r.Context(), parts, body)
+		return l.handleSign(r.Context(), parts, body)
 	case parts[0] != LakekeeperPrefix:
 		return 0, nil, &apiError{http.StatusNotFound, "WarehouseNotFound", "no warehouse " + parts[0]}
 	case len(parts) == 2:
-		return k.handleNamespaces(r, body)
+		return l.handleNamespaces(r, body)
 	case len(parts) == 3 && parts[1] == "namespaces":
-		return k.handleNamespace(r, splitNamespace(parts[2]))
+		return l.handleNamespace(r, splitNamespace(parts[2]))
 	case len(parts) == 3 && parts[2] == "rename":
-		return k.handleRename(r, body)
+		return l.handleRename(r, body)
 	case len(parts) == 4:
-		return k.handleTables(r, splitNamespace(parts[2]), body)
+		return l.handleTables(r, splitNamespace(parts[2]), body)
 	case len(parts) >= 5:
-		return k.handleTable(r, splitNamespace(parts[2]), parts[4:], body)
+		return l.handleTable(r, splitNamespace(parts[2]), parts[4:], body)
 	}
 	return 0, nil, &apiError{http.StatusNotFound, "", ""}
 }
 
-func (k *lakekeeper) baseURI(r *http.Request) string {
-	if k.opts.BaseURI != "" {
-		return k.opts.BaseURI
+func (l *lakekeeper) baseURI(r *http.Request) string {
+	if l.opts.BaseURI != "" {
+		return l.opts.BaseURI
 	}
 	scheme := "http"
 	if forwarded := r.Header.Get("X-Forwarded-Proto"); forwarded != "" {
@@ -191,13 +191,13 @@ func (k *lakekeeper) baseURI(r *http.Request) string {
 	return scheme + "://" + r.Host
 }
 
-func (k *lakekeeper) handleConfig(r *http.Request) (int, any, *apiError) {
+func (l *lakekeeper) handleConfig(r *http.Request) (int, any, *apiError) {
 	if warehouse := r.URL.Query().Get("warehouse"); !strings.EqualFold(warehouse, lakekeeperWarehouse) {
 		return 0, nil, &apiError{http.StatusNotFound, "NoSuchWarehouseException", "Warehouse " + warehouse + " not found"}
 	}
 
 	defaults := map[string]string{"prefix": LakekeeperPrefix, "rest-page-size": strconv.Itoa(lakekeeperPageSize)}
-	if k.opts.SoftDelete {
+	if l.opts.SoftDelete {
 		defaults["s3.delete-enabled"] = "false"
 	}
 
@@ -212,13 +212,13 @@ func (k *lakekeeper) handleConfig(r *http.Request) (int, any, *apiError) {
 	}
 
 	return http.StatusOK, map[string]any{
-		"defaults": defaults, "overrides": map[string]string{"uri": k.baseURI(r)}, "endpoints": endpoints,
+		"defaults": defaults, "overrides": map[string]string{"uri": l.baseURI(r)}, "endpoints": endpoints,
 	}, nil
 }
 
 // forward sends a request to the backend catalog and returns its status and JSON document.
-func (k *lakekeeper) forward(r *http.Request, path string, body []byte) (int, any, *apiError) {
-	request, err := http.NewRequestWithContext(r.Context(), r.Method, k.lake.CatalogURI+path, bytes.NewReader(body))
+func (l *lakekeeper) forward(r *http.Request, path string, body []byte) (int, any, *apiError) {
+	request, err := http.NewRequestWithContext(r.Context(), r.Method, l.lake.CatalogURI+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
 	}
@@ -252,18 +252,18 @@ func splitNamespace(namespace string) []string { return strings.Split(namespace,
 func encodeName(name string) string { return hex.EncodeToString([]byte(strings.ToLower(name))) }
 
 // registerName records the original spelling of name and returns its encoded form.
-func (k *lakekeeper) registerName(name string) string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.spellings[strings.ToLower(name)] = name
+func (l *lakekeeper) registerName(name string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.spellings[strings.ToLower(name)] = name
 	return encodeName(name)
 }
 
-func (k *lakekeeper) decodeName(name string) string {
+func (l *lakekeeper) decodeName(name string) string {
 	lower, _ := hex.DecodeString(name) // The name came from encodeName.
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return cmp.Or(k.spellings[string(lower)], string(lower))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return cmp.Or(l.spellings[string(lower)], string(lower))
 }
 
 func mapStrings(names []string, transform func(string) string) []string {
@@ -279,7 +279,7 @@ func namespacePath(namespace []string) string {
 	return "/v1/namespaces/" + strings.Join(mapStrings(namespace, encodeName), "%2E") // the separator that the backend advertises
 }
 
-func (k *lakekeeper) handleNamespaces(r *http.Request, body []byte) (int, any, *apiError) {
+func (l *lakekeeper) handleNamespaces(r *http.Request, body []byte) (int, any, *apiError) {
 	if r.Method == http.MethodPost {
 		var request struct {
 			Namespace  []string          `json:"namespace"`
@@ -290,8 +290,8 @@ func (k *lakekeeper) handleNamespaces(r *http.Request, body []byte) (int, any, *
 		}
 
 		name := request.Namespace
-		request.Namespace = mapStrings(name, k.registerName)
-		status, response, apiErr := k.forward(r, "/v1/namespaces", encodeJSON(request))
+		request.Namespace = mapStrings(name, l.registerName)
+		status, response, apiErr := l.forward(r, "/v1/namespaces", encodeJSON(request))
 		return status, restoreName(response, "namespace", name), apiErr
 	}
 
@@ -299,20 +299,20 @@ func (k *lakekeeper) handleNamespaces(r *http.Request, body []byte) (int, any, *
 	if parent := r.URL.Query().Get("parent"); parent != "" {
 		path += "?parent=" + strings.Join(mapStrings(splitNamespace(parent), encodeName), ".")
 	}
-	status, response, apiErr := k.forward(r, path, nil)
+	status, response, apiErr := l.forward(r, path, nil)
 	var all [][]string
 	if !decodeField(response, "namespaces", &all) {
 		return status, response, apiErr
 	}
 
 	for i := range all {
-		all[i] = mapStrings(all[i], k.decodeName)
+		all[i] = mapStrings(all[i], l.decodeName)
 	}
 	return paginate(r, "namespaces", all)
 }
 
-func (k *lakekeeper) handleNamespace(r *http.Request, name []string) (int, any, *apiError) {
-	status, response, apiErr := k.forward(r, namespacePath(name), nil)
+func (l *lakekeeper) handleNamespace(r *http.Request, name []string) (int, any, *apiError) {
+	status, response, apiErr := l.forward(r, namespacePath(name), nil)
 	return status, restoreName(response, "namespace", name), apiErr
 }
 
@@ -325,7 +325,7 @@ func (i identifier) mapNames(transform func(string) string) identifier {
 	return identifier{mapStrings(i.Namespace, transform), transform(i.Name)}
 }
 
-func (k *lakekeeper) handleTables(r *http.Request, namespace []string, body []byte) (int, any, *apiError) {
+func (l *lakekeeper) handleTables(r *http.Request, namespace []string, body []byte) (int, any, *apiError) {
 	path := namespacePath(namespace) + "/tables"
 	if r.Method == http.MethodPost {
 		var request document
@@ -333,36 +333,36 @@ func (k *lakekeeper) handleTables(r *http.Request, namespace []string, body []by
 		if json.Unmarshal(body, &request) != nil || !decodeField(request, "name", &name) {
 			return 0, nil, &apiError{http.StatusUnprocessableEntity, "", "Failed to deserialize the JSON body into the target type: missing field `name`"}
 		}
-		request["name"] = encodeJSON(k.registerName(name))
-		return k.forwardLoad(r, path, encodeJSON(request))
+		request["name"] = encodeJSON(l.registerName(name))
+		return l.forwardLoad(r, path, encodeJSON(request))
 	}
 
-	status, response, apiErr := k.forward(r, path, nil)
+	status, response, apiErr := l.forward(r, path, nil)
 	var all []identifier
 	if !decodeField(response, "identifiers", &all) {
 		return status, response, apiErr
 	}
 
 	for i := range all {
-		all[i] = all[i].mapNames(k.decodeName)
+		all[i] = all[i].mapNames(l.decodeName)
 	}
 	return paginate(r, "identifiers", all)
 }
 
 // handleTable handles requests for a single table. rest[0] is the table name.
-func (k *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body []byte) (int, any, *apiError) {
+func (l *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body []byte) (int, any, *apiError) {
 	path := namespacePath(namespace) + "/tables/" + encodeName(rest[0])
 	switch {
 	case len(rest) == 2 && rest[1] == "credentials":
 		r.Header.Del(delegationHeader) // This endpoint ignores client-managed.
-		status, response, apiErr := k.forwardLoad(r, path, nil)
+		status, response, apiErr := l.forwardLoad(r, path, nil)
 		if doc, ok := response.(document); ok && doc["storage-credentials"] != nil {
 			response = document{"storage-credentials": doc["storage-credentials"]}
 		}
 		return status, response, apiErr
 	case r.Method == http.MethodGet:
-		return k.forwardLoad(r, path+"?"+r.URL.RawQuery, nil)
-	case r.Method == http.MethodDelete && !k.opts.SoftDelete:
+		return l.forwardLoad(r, path+"?"+r.URL.RawQuery, nil)
+	case r.Method == http.MethodDelete && !l.opts.SoftDelete:
 		path += "?" + r.URL.RawQuery // With soft deletion, the purge flag is not forwarded.
 	case r.Method == http.MethodPost:
 		var request document
@@ -372,24 +372,24 @@ func (k *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body
 			return 0, nil, &apiError{http.StatusBadRequest, "TableIdentifierMismatch", "Table identifier in path does not match the one in the request body"}
 		}
 		delete(request, "identifier")
-		before := k.load(r, path)
-		status, response, apiErr := k.commit(r, path, request)
-		return status, response, cmp.Or(apiErr, k.deleteUnloggedMetadata(r.Context(), before, response))
+		before := l.load(r, path)
+		status, response, apiErr := l.commit(r, path, request)
+		return status, response, cmp.Or(apiErr, l.deleteUnloggedMetadata(r.Context(), before, response))
 	}
-	return k.forward(r, path, body)
+	return l.forward(r, path, body)
 }
 
 // load returns the backend's response for the table at path. The commit that follows reports errors.
-func (k *lakekeeper) load(r *http.Request, path string) any {
+func (l *lakekeeper) load(r *http.Request, path string) any {
 	request := r.Clone(r.Context())
 	request.Method = http.MethodGet
-	_, response, _ := k.forward(request, path, nil)
+	_, response, _ := l.forward(request, path, nil)
 	return response
 }
 
 // deleteUnloggedMetadata deletes the metadata files that left the metadata log between two responses.
 // Lakekeeper does that unless the table disables it.
-func (k *lakekeeper) deleteUnloggedMetadata(ctx context.Context, before, after any) *apiError {
+func (l *lakekeeper) deleteUnloggedMetadata(ctx context.Context, before, after any) *apiError {
 	type logEntry struct {
 		File string `json:"metadata-file"`
 	}
@@ -406,14 +406,14 @@ func (k *lakekeeper) deleteUnloggedMetadata(ctx context.Context, before, after a
 		if slices.Contains(current.Log, entry) {
 			continue
 		}
-		if err := k.lake.deleteObject(ctx, entry.File); err != nil {
+		if err := l.lake.deleteObject(ctx, entry.File); err != nil {
 			return &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
 		}
 	}
 	return nil
 }
 
-func (k *lakekeeper) handleRename(r *http.Request, body []byte) (int, any, *apiError) {
+func (l *lakekeeper) handleRename(r *http.Request, body []byte) (int, any, *apiError) {
 	var request struct {
 		Source      identifier `json:"source"`
 		Destination identifier `json:"destination"`
@@ -421,14 +421,14 @@ func (k *lakekeeper) handleRename(r *http.Request, body []byte) (int, any, *apiE
 	if err := json.Unmarshal(body, &request); err != nil {
 		return 0, nil, &apiError{http.StatusUnprocessableEntity, "", err.Error()}
 	}
-	request.Source, request.Destination = request.Source.mapNames(encodeName), request.Destination.mapNames(k.registerName)
-	return k.forward(r, "/v1/tables/rename", encodeJSON(request))
+	request.Source, request.Destination = request.Source.mapNames(encodeName), request.Destination.mapNames(l.registerName)
+	return l.forward(r, "/v1/tables/rename", encodeJSON(request))
 }
 
 // forwardLoad forwards a request that returns a table, and adds the object store configuration and
 // credentials to the response.
-func (k *lakekeeper) forwardLoad(r *http.Request, path string, body []byte) (int, any, *apiError) {
-	status, response, apiErr := k.forward(r, path, body)
+func (l *lakekeeper) forwardLoad(r *http.Request, path string, body []byte) (int, any, *apiError) {
+	status, response, apiErr := l.forward(r, path, body)
 	var metadata struct {
 		UUID     string `json:"table-uuid"`
 		Location string `json:"location"`
@@ -437,27 +437,27 @@ func (k *lakekeeper) forwardLoad(r *http.Request, path string, body []byte) (int
 		return status, response, apiErr
 	}
 
-	k.mu.Lock()
-	k.locations[metadata.UUID] = metadata.Location
-	k.mu.Unlock()
+	l.mu.Lock()
+	l.locations[metadata.UUID] = metadata.Location
+	l.mu.Unlock()
 
 	config := map[string]string{
-		"s3.endpoint": k.lake.S3Endpoint, "s3.region": k.lake.Region, "client.region": k.lake.Region, "s3.path-style-access": "true",
+		"s3.endpoint": l.lake.S3Endpoint, "s3.region": l.lake.Region, "client.region": l.lake.Region, "s3.path-style-access": "true",
 	}
 	doc := response.(document) //nolint:forcetypeassert // decodeField checked the type.
 	switch {
 	case r.Header.Get(delegationHeader) == "client-managed": // Omitting the header is not enough.
-	case k.opts.RemoteSigning:
+	case l.opts.RemoteSigning:
 		config["s3.remote-signing-enabled"] = "true"
 		for _, prefix := range []string{"s3.", ""} {
-			config[prefix+"signer.uri"] = k.baseURI(r) + "/"
+			config[prefix+"signer.uri"] = l.baseURI(r) + "/"
 			config[prefix+"signer.endpoint"] = "v1/signer/" + LakekeeperPrefix + "/tabular-id/" + metadata.UUID + "/v1/aws/s3/sign"
 		}
 	default:
-		if err := k.lake.VendCredentials(r.Context(), metadata.Location, config); err != nil {
+		if err := l.lake.VendCredentials(r.Context(), metadata.Location, config); err != nil {
 			return 0, nil, &apiError{http.StatusInternalServerError, "InternalServerError", err.Error()}
 		}
-		config["s3.session-token-expires-at-ms"] = strconv.FormatInt(time.Now().Add(k.opts.CredentialTTL).UnixMilli(), 10)
+		config["s3.session-token-expires-at-ms"] = strconv.FormatInt(time.Now().Add(l.opts.CredentialTTL).UnixMilli(), 10)
 		doc["storage-credentials"] = encodeJSON([]any{map[string]any{"prefix": metadata.Location, "config": config}})
 	}
 	doc["config"] = encodeJSON(config)

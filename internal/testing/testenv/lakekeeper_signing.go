@@ -28,14 +28,14 @@ type signRequest struct {
 
 // handleSign signs an S3 request if it only accesses objects of tables. As in Lakekeeper, they need not
 // belong to the table in the path. The S3 server verifies the signature.
-func (k *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte) (int, any, *apiError) {
-	k.mu.Lock()
+func (l *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte) (int, any, *apiError) {
+	l.mu.Lock()
 	location := ""
 	if len(parts) > 3 {
-		location = k.locations[parts[3]]
+		location = l.locations[parts[3]]
 	}
-	permitted := slices.Collect(maps.Values(k.locations))
-	k.mu.Unlock()
+	permitted := slices.Collect(maps.Values(l.locations))
+	l.mu.Unlock()
 
 	var request signRequest
 	if err := json.Unmarshal(body, &request); err != nil || request.Headers == nil || request.URI == "" {
@@ -44,15 +44,15 @@ func (k *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte
 
 	target, err := url.Parse(request.URI)
 	switch {
-	case !k.opts.RemoteSigning:
+	case !l.opts.RemoteSigning:
 		return 0, nil, &apiError{http.StatusForbidden, "RemoteSigningDisabled", "Remote signing is disabled for this storage profile"}
 	case location == "":
 		return 0, nil, &apiError{http.StatusNotFound, "NoSuchTableLocationException", "no such table"}
-	case request.Region != k.lake.Region:
+	case request.Region != l.lake.Region:
 		return 0, nil, &apiError{http.StatusBadRequest, "RegionMismatch", "Region does not match storage profile"}
 	case err != nil:
 		return 0, nil, &apiError{http.StatusBadRequest, "InvalidUri", err.Error()}
-	case !k.opts.SignLists && isListRequest(request.Method, target):
+	case !l.opts.SignLists && isListRequest(request.Method, target):
 		return 0, nil, &apiError{http.StatusBadRequest, "UriNotS3", "URI does not match S3 host or path style"}
 	}
 
@@ -65,7 +65,7 @@ func (k *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte
 			return 0, nil, &apiError{http.StatusBadRequest, "RequestUriMismatch", "Expected location " + location + " but request signing for s3:/" + key + "."}
 		}
 	}
-	return k.signV4(ctx, request, target)
+	return l.signV4(ctx, request, target)
 }
 
 // isListRequest reports whether a path-style request reads a bucket rather than an object.
@@ -101,7 +101,7 @@ func requestKeys(request signRequest, target *url.URL) ([]string, *apiError) {
 
 // signV4 signs a request with the object store's root credentials. The signature covers all headers
 // except those that change between attempts.
-func (k *lakekeeper) signV4(ctx context.Context, request signRequest, target *url.URL) (int, any, *apiError) {
+func (l *lakekeeper) signV4(ctx context.Context, request signRequest, target *url.URL) (int, any, *apiError) {
 	toSign := &http.Request{Method: request.Method, URL: target, Host: target.Host, Header: http.Header{}}
 	response := map[string][]string{}
 	for name, values := range request.Headers {
@@ -119,7 +119,7 @@ func (k *lakekeeper) signV4(ctx context.Context, request signRequest, target *ur
 	toSign.Header.Set("X-Amz-Content-Sha256", payload)
 
 	err := v4.NewSigner().SignHTTP(
-		ctx, aws.Credentials{AccessKeyID: k.lake.AccessKey, SecretAccessKey: k.lake.SecretKey}, toSign,
+		ctx, aws.Credentials{AccessKeyID: l.lake.AccessKey, SecretAccessKey: l.lake.SecretKey}, toSign,
 		payload, "s3", request.Region, time.Now(), func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
 	if err != nil {
 		return 0, nil, &apiError{http.StatusInternalServerError, "FailedToSignRequest", err.Error()}

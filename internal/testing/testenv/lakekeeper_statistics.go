@@ -10,13 +10,13 @@ import (
 // Lakekeeper decides which statistics to store by comparing snapshot IDs before and after a commit.
 // A snapshot that has statistics on both sides keeps the old file. The commit response shows the new
 // file nevertheless; only the next load reveals the loss.
-func (k *lakekeeper) commit(r *http.Request, path string, request document) (int, any, *apiError) {
+func (l *lakekeeper) commit(r *http.Request, path string, request document) (int, any, *apiError) {
 	lost := map[string][]document{}
 	for _, field := range []string{"statistics", "partition-statistics"} {
-		lost[field] = k.dropReplacements(r, path, request, field)
+		lost[field] = l.dropReplacements(r, path, request, field)
 	}
 
-	status, response, rejected := k.forward(r, path, encodeJSON(request))
+	status, response, rejected := l.forward(r, path, encodeJSON(request))
 	doc, _ := response.(document)
 	var metadata document
 	if !decodeField(doc, "metadata", &metadata) {
@@ -35,11 +35,11 @@ func (k *lakekeeper) commit(r *http.Request, path string, request document) (int
 
 // dropReplacements removes the updates from request that replace an entry of the given metadata
 // field, and returns the statistics files that they would have set.
-func (k *lakekeeper) dropReplacements(r *http.Request, path string, request document, field string) []document {
+func (l *lakekeeper) dropReplacements(r *http.Request, path string, request document, field string) []document {
 	var replacements []document
 	updates := slices.DeleteFunc(documentList(request, "updates"), func(update document) bool {
 		var file document
-		if !decodeField(update, field, &file) || !slices.ContainsFunc(k.storedStatistics(r, path, field), sameSnapshotAs(file)) {
+		if !decodeField(update, field, &file) || !slices.ContainsFunc(l.storedStatistics(r, path, field), sameSnapshotAs(file)) {
 			return false
 		}
 		replacements = append(replacements, file)
@@ -58,9 +58,9 @@ func (k *lakekeeper) dropReplacements(r *http.Request, path string, request docu
 }
 
 // storedStatistics loads the table at path and returns the entries of a metadata field.
-func (k *lakekeeper) storedStatistics(r *http.Request, path, field string) []document {
+func (l *lakekeeper) storedStatistics(r *http.Request, path, field string) []document {
 	var metadata document
-	if !decodeField(k.load(r, path), "metadata", &metadata) {
+	if !decodeField(l.load(r, path), "metadata", &metadata) {
 		return nil
 	}
 	return documentList(metadata, field)

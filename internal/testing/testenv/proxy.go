@@ -195,12 +195,12 @@ type exchange struct {
 
 // bufferBody reads the request body into memory so that it can be both inspected and forwarded. It
 // returns false if the client disconnected.
-func (x *exchange) bufferBody() bool {
-	if x.body != nil {
+func (e *exchange) bufferBody() bool {
+	if e.body != nil {
 		return true
 	}
 
-	body, err := io.ReadAll(x.r.Body)
+	body, err := io.ReadAll(e.r.Body)
 	if err != nil {
 		return false
 	}
@@ -208,30 +208,30 @@ func (x *exchange) bufferBody() bool {
 		body = []byte{}
 	}
 
-	x.body = body
-	x.proxy.update(func() { x.record.Body, x.record.BodyBytes = body, int64(len(body)) })
-	x.rewind()
+	e.body = body
+	e.proxy.update(func() { e.record.Body, e.record.BodyBytes = body, int64(len(body)) })
+	e.rewind()
 	return true
 }
 
-func (x *exchange) rewind() { x.r.Body = io.NopCloser(bytes.NewReader(x.body)) }
+func (e *exchange) rewind() { e.r.Body = io.NopCloser(bytes.NewReader(e.body)) }
 
 // forward streams the request to the server and the response to the client. If rewrite is non-nil,
 // the response is buffered and passed through it. Any failure closes the client's connection, as it
 // would without the proxy. So does a rewritten status of 0.
-func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(status int, header http.Header, body []byte) (int, []byte)) {
-	in := x.r
-	if x.body != nil {
-		x.rewind()
+func (e *exchange) forward(onForwarded func(*http.Request, int), rewrite func(status int, header http.Header, body []byte) (int, []byte)) {
+	in := e.r
+	if e.body != nil {
+		e.rewind()
 		// The request is complete, so deliver it even if the client cancels.
-		in = in.WithContext(context.WithValue(x.proxy.ctx, http.ServerContextKey, in.Context().Value(http.ServerContextKey)))
+		in = in.WithContext(context.WithValue(e.proxy.ctx, http.ServerContextKey, in.Context().Value(http.ServerContextKey)))
 	} else {
-		in.Body = &countingBody{ReadCloser: in.Body, proxy: x.proxy, total: &x.record.BodyBytes}
+		in.Body = &countingBody{ReadCloser: in.Body, proxy: e.proxy, total: &e.record.BodyBytes}
 	}
-	x.proxy.update(func() { x.record.Forwarded = true })
+	e.proxy.update(func() { e.record.Forwarded = true })
 
 	modifyResponse := func(response *http.Response) (err error) {
-		x.proxy.update(func() { x.record.ServerStatus = response.StatusCode })
+		e.proxy.update(func() { e.record.ServerStatus = response.StatusCode })
 		var body []byte
 		if rewrite != nil {
 			if body, err = readDecompressed(response); err != nil {
@@ -239,7 +239,7 @@ func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(st
 			}
 		}
 		if onForwarded != nil {
-			onForwarded(x.r, response.StatusCode)
+			onForwarded(e.r, response.StatusCode)
 		}
 
 		if rewrite != nil {
@@ -248,26 +248,26 @@ func (x *exchange) forward(onForwarded func(*http.Request, int), rewrite func(st
 				return errHangUp
 			}
 			response.Body = io.NopCloser(bytes.NewReader(body))
-			if x.r.Method != http.MethodHead {
+			if e.r.Method != http.MethodHead {
 				response.Header.Set("Content-Length", strconv.Itoa(len(body)))
 			}
 		}
 
-		x.proxy.update(func() { x.record.Status = response.StatusCode })
-		response.Body = &countingBody{ReadCloser: response.Body, proxy: x.proxy, total: &x.record.ResponseBytes}
+		e.proxy.update(func() { e.record.Status = response.StatusCode })
+		response.Body = &countingBody{ReadCloser: response.Body, proxy: e.proxy, total: &e.record.ResponseBytes}
 		return nil
 	}
 
 	forwarder := httputil.ReverseProxy{
-		Transport: x.proxy.transport, ModifyResponse: modifyResponse,
+		Transport: e.proxy.transport, ModifyResponse: modifyResponse,
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(x.proxy.target)
+			r.SetURL(e.proxy.target)
 			r.Out.Host, r.Out.URL.RawQuery = r.In.Host, r.In.URL.RawQuery
 		},
-		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { x.hangUp() },
+		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { e.hangUp() },
 		ErrorLog:     log.New(io.Discard, "", 0),
 	}
-	forwarder.ServeHTTP(x.w, in)
+	forwarder.ServeHTTP(e.w, in)
 }
 
 var errHangUp = errors.New("connection closed without a response")
@@ -308,8 +308,8 @@ func readDecompressed(response *http.Response) ([]byte, error) {
 	return io.ReadAll(plain)
 }
 
-func (x *exchange) hangUp() {
-	conn, _, err := http.NewResponseController(x.w).Hijack()
+func (e *exchange) hangUp() {
+	conn, _, err := http.NewResponseController(e.w).Hijack()
 	if err == nil {
 		_ = conn.Close() // The client may have disconnected.
 	}
@@ -317,14 +317,14 @@ func (x *exchange) hangUp() {
 
 // hold waits for gate and then calls resume. As on a slow network, the client can no longer cancel
 // the request. It is dropped only if the proxy shuts down.
-func (x *exchange) hold(gate <-chan time.Time, resume func()) {
-	if !x.bufferBody() {
+func (e *exchange) hold(gate <-chan time.Time, resume func()) {
+	if !e.bufferBody() {
 		return
 	}
 	select {
 	case <-gate:
 		resume()
-	case <-x.proxy.ctx.Done():
-		x.hangUp()
+	case <-e.proxy.ctx.Done():
+		e.hangUp()
 	}
 }

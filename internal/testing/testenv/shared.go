@@ -143,9 +143,9 @@ func Main(m *testing.M, ignored ...goleak.Option) {
 // testRunner runs the tests and stops the shared servers before the leak check.
 type testRunner struct{ tests *testing.M }
 
-func (s testRunner) Run() int {
+func (r testRunner) Run() int {
 	prepare()
-	code := s.tests.Run()
+	code := r.tests.Run()
 	shared.stop()
 	if transport, ok := http.DefaultTransport.(*http.Transport); ok {
 		transport.CloseIdleConnections()

@@ -25,8 +25,8 @@ type Thresholds struct {
 	ResponseTime time.Duration
 }
 
-func (l Thresholds) withDefaults() Thresholds {
-	return Thresholds{RetainedWAL: cmp.Or(l.RetainedWAL, 1<<30), ClockSkew: cmp.Or(l.ClockSkew, 5*time.Second), ResponseTime: cmp.Or(l.ResponseTime, 5*time.Second)}
+func (t Thresholds) withDefaults() Thresholds {
+	return Thresholds{RetainedWAL: cmp.Or(t.RetainedWAL, 1<<30), ClockSkew: cmp.Or(t.ClockSkew, 5*time.Second), ResponseTime: cmp.Or(t.ResponseTime, 5*time.Second)}
 }
 
 // examination is one run of Examine.

@@ -117,28 +117,28 @@ func (r statusReport) WriteText(w io.Writer) error {
 	return cmdline.WriteColumns(w, b.String())
 }
 
-func (p claimantStatus) describe() string {
+func (s claimantStatus) describe() string {
 	pid := ""
-	if p.PID != 0 {
-		pid = strconv.FormatInt(p.PID, 10)
+	if s.PID != 0 {
+		pid = strconv.FormatInt(s.PID, 10)
 	}
 	var details []string
-	for _, field := range [][2]string{{"role", p.Role}, {"node", p.Node}, {"ticket", p.Ticket}, {"server process", pid}} {
+	for _, field := range [][2]string{{"role", s.Role}, {"node", s.Node}, {"ticket", s.Ticket}, {"server process", pid}} {
 		if field[1] != "" {
 			details = append(details, field[0]+" "+field[1])
 		}
 	}
 
-	text := cmp.Or(p.Name, "unknown")
+	text := cmp.Or(s.Name, "unknown")
 	if len(details) > 0 {
 		text += " (" + strings.Join(details, ", ") + ")"
 	}
-	if p.Elapsed > 0 {
-		since := map[bool]string{true: ", for at least ", false: ", for "}[p.IsLowerBound]
-		text += since + time.Duration(p.Elapsed).Round(100*time.Millisecond).String()
+	if s.Elapsed > 0 {
+		since := map[bool]string{true: ", for at least ", false: ", for "}[s.IsLowerBound]
+		text += since + time.Duration(s.Elapsed).Round(100*time.Millisecond).String()
 	}
-	if p.Detail != "" {
-		text += ", " + p.Detail
+	if s.Detail != "" {
+		text += ", " + s.Detail
 	}
 	return text
 }

@@ -53,8 +53,8 @@ func forwardedSignals() []os.Signal {
 // run starts the command, forwards signals to it and returns its exit status. If claimCtx is
 // canceled first, run terminates the command and returns the cause. If the command cannot be
 // started, the error is a *ExitError.
-func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (status int, err error) {
-	exited, err := p.start()
+func (s *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (status int, err error) {
+	exited, err := s.start()
 	if err != nil {
 		return 0, &cmdline.ExitError{Code: exitCannotStart, Err: fmt.Errorf("start command: %w", err)}
 	}
@@ -62,11 +62,11 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 	for {
 		select {
 		case e := <-exited:
-			return p.status(e.err)
-		case s := <-signals:
-			p.forward(s)
+			return s.status(e.err)
+		case received := <-signals:
+			s.forward(received)
 		case <-claimCtx.Done():
-			p.terminate(exited, signals)
+			s.terminate(exited, signals)
 			return 0, fmt.Errorf("command was terminated: %w", context.Cause(claimCtx))
 		}
 	}
@@ -74,17 +74,17 @@ func (p *supervisor) run(claimCtx context.Context, signals <-chan os.Signal) (st
 
 // start starts the command from an OS thread that lives until the command exits, because Linux sends
 // the parent-death signal when the creating thread exits.
-func (p *supervisor) start() (exited <-chan waitResult, err error) {
-	p.cmd.SysProcAttr = childProcAttr(p.ownGroup)
+func (s *supervisor) start() (exited <-chan waitResult, err error) {
+	s.cmd.SysProcAttr = childProcAttr(s.ownGroup)
 	started := make(chan error)
 	done := make(chan waitResult, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		err := p.cmd.Start()
+		err := s.cmd.Start()
 		started <- err
 		if err == nil {
-			done <- waitResult{p.cmd.Wait()}
+			done <- waitResult{s.cmd.Wait()}
 		}
 	}()
 	return done, <-started
@@ -92,50 +92,50 @@ func (p *supervisor) start() (exited <-chan waitResult, err error) {
 
 // forward sends a signal to the command. On a terminal it skips SIGINT and SIGQUIT, which the
 // terminal has already delivered to the whole process group.
-func (p *supervisor) forward(s os.Signal) {
-	sig, ok := s.(syscall.Signal)
-	sentByTerminal := !p.ownGroup && (sig == syscall.SIGINT || sig == syscall.SIGQUIT)
+func (s *supervisor) forward(received os.Signal) {
+	sig, ok := received.(syscall.Signal)
+	sentByTerminal := !s.ownGroup && (sig == syscall.SIGINT || sig == syscall.SIGQUIT)
 	if !ok || sentByTerminal {
 		return
 	}
 
-	p.log.Debug().Str("signal", sig.String()).Msg("forwarding signal to the command")
-	p.kill(sig)
+	s.log.Debug().Str("signal", sig.String()).Msg("forwarding signal to the command")
+	s.kill(sig)
 }
 
 // kill signals the command, or its whole process group if it has its own. It does nothing if the
 // command has already exited.
-func (p *supervisor) kill(sig syscall.Signal) {
-	pid := p.cmd.Process.Pid
-	if p.ownGroup {
+func (s *supervisor) kill(sig syscall.Signal) {
+	pid := s.cmd.Process.Pid
+	if s.ownGroup {
 		pid = -pid
 	}
 	if err := syscall.Kill(pid, sig); err != nil && !errors.Is(err, syscall.ESRCH) {
-		p.log.Warn().Err(err).Str("signal", sig.String()).Msg("failed to signal the command")
+		s.log.Warn().Err(err).Str("signal", sig.String()).Msg("failed to signal the command")
 	}
 }
 
 // terminate sends SIGTERM and, after the grace period, SIGKILL. It also kills any processes left in
 // the command's group. Incoming signals are discarded while it waits.
-func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signal) {
-	p.log.Error().Stringer("grace", p.grace).Msg("claim lost; sending SIGTERM to the command")
-	p.kill(syscall.SIGTERM)
-	p.kill(syscall.SIGCONT)
+func (s *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signal) {
+	s.log.Error().Stringer("grace", s.grace).Msg("claim lost; sending SIGTERM to the command")
+	s.kill(syscall.SIGTERM)
+	s.kill(syscall.SIGCONT)
 
-	graceTimer := time.NewTimer(p.grace)
+	graceTimer := time.NewTimer(s.grace)
 	defer graceTimer.Stop()
 	for {
 		select {
 		case <-exited:
 			// A process group's ID is not reused while the group has members.
-			if p.ownGroup {
-				p.kill(syscall.SIGKILL)
+			if s.ownGroup {
+				s.kill(syscall.SIGKILL)
 			}
 			return
 		case <-signals:
 		case <-graceTimer.C:
-			p.log.Error().Msg("grace period expired; sending SIGKILL to the command")
-			p.kill(syscall.SIGKILL)
+			s.log.Error().Msg("grace period expired; sending SIGKILL to the command")
+			s.kill(syscall.SIGKILL)
 			<-exited
 			return
 		}
@@ -143,15 +143,15 @@ func (p *supervisor) terminate(exited <-chan waitResult, signals <-chan os.Signa
 }
 
 // status converts the result of Wait to the exit status that a shell would report.
-func (p *supervisor) status(err error) (int, error) {
+func (s *supervisor) status(err error) (int, error) {
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		return 0, fmt.Errorf("wait for command: %w", err)
 	}
 
-	if w, ok := p.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && w.Signaled() {
+	if w, ok := s.cmd.ProcessState.Sys().(syscall.WaitStatus); ok && w.Signaled() {
 		const signalExitBase = 128
 		return signalExitBase + int(w.Signal()), nil
 	}
-	return p.cmd.ProcessState.ExitCode(), nil
+	return s.cmd.ProcessState.ExitCode(), nil
 }

@@ -34,11 +34,11 @@ type ExitError struct {
 	Err  error // nil if Code is the command's own exit status
 }
 
-func (s *ExitError) Error() string {
-	if s.Err == nil {
-		return "command ended with status " + strconv.Itoa(s.Code)
+func (e *ExitError) Error() string {
+	if e.Err == nil {
+		return "command ended with status " + strconv.Itoa(e.Code)
 	}
-	return s.Err.Error()
+	return e.Err.Error()
 }
 
-func (s *ExitError) Unwrap() error { return s.Err }
+func (e *ExitError) Unwrap() error { return e.Err }
