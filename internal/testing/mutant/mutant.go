@@ -34,7 +34,10 @@ const (
 var (
 	active, isMutated = parse(filepath.Base(os.Args[0]))
 	isRecording       = filepath.Base(os.Args[0]) == Recorder
-	recorded          sync.Map // The keys are IDs.
+
+	// A sync.Map would allocate in every call, which fails the tests that count allocations.
+	mu       sync.Mutex
+	recorded = map[ID]bool{}
 )
 
 func parse(program string) (ID, bool) {
@@ -59,9 +62,13 @@ func Condition(number int, value bool) bool {
 
 // record writes at once, because a test may kill the process.
 func record(id ID) {
-	if _, isKnown := recorded.LoadOrStore(id, true); isKnown {
+	mu.Lock()
+	defer mu.Unlock()
+	if recorded[id] {
 		return
 	}
+	recorded[id] = true
+
 	file, err := os.OpenFile(filepath.Join(filepath.Dir(os.Args[0]), Reached), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return // Some tests exhaust the file descriptors. A missing line can only make a mutant survive.
