@@ -83,7 +83,7 @@ all_packages := ./internal/testing/interop ./cmd/compactor ./internal/engine ./i
 
 test: ## Test every step and the bakery on real servers, or PACKAGES=... (needs no root)
 	@scripts/setup.sh test
-	HIDE_SKIPPED=1 scripts/test.sh $(PACKAGES)
+	NEXT_TIER=test-integration scripts/test.sh $(PACKAGES)
 
 test-race: ## Run the short tests of the most concurrent packages with the race detector
 	@scripts/setup.sh integration
@@ -93,7 +93,7 @@ test-integration: ## Test all packages, with the slow tests and those that need 
 	@scripts/setup.sh integration
 	@scripts/setup.sh spark
 	@scripts/setup.sh model
-	HIDE_SKIPPED=1 scripts/test.sh -tags interop $(all_packages)
+	NEXT_TIER=test-long scripts/test.sh -tags interop $(all_packages)
 
 # The race detector slows tests down by up to 5x and recompiles all dependencies.
 test-long: ## Run all tests, including long, Spark and race detector tests

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Runs Go tests against shared servers, and always stops the servers afterward. Arguments are passed
 # to go test. Each "--" starts the arguments of another go test run, for packages that need
-# different flags. A single summary covers all runs. With HIDE_SKIPPED=1, it counts skipped tests
-# but does not list them. With PASSED_TESTS=FILE, it runs the tests through test-once.sh.
+# different flags. A single summary covers all runs. With NEXT_TIER=TARGET, the summary does not list
+# the skipped tests, and a line above it says that "make TARGET" runs them. With PASSED_TESTS=FILE,
+# the tests run through test-once.sh.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -35,8 +36,10 @@ go_tests() {
 		CGO_ENABLED=$cgo "${go_test[@]}" -p 2 -timeout 60m "${args[@]}" || failed=1
 		args=()
 	done
+	# This line is no test event, so gotestsum prints it as it is, just above its summary.
+	[ -z "${NEXT_TIER:-}" ] || echo "The tests that the summary counts as skipped are slower or need more software. \"make $NEXT_TIER\" runs them."
 	return $failed
 }
 export -f go_tests
-"$gotestsum" --format "${GOTESTSUM_FORMAT:-pkgname-and-test-fails}" ${HIDE_SKIPPED:+--hide-summary=skipped} \
-	--raw-command -- bash -c 'go_tests "$@"' go_tests "$@"
+"$gotestsum" --format "${GOTESTSUM_FORMAT:-pkgname-and-test-fails}" ${NEXT_TIER:+--hide-summary=skipped} \
+	--ignore-non-json-output-lines --raw-command -- bash -c 'go_tests "$@"' go_tests "$@"
