@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// advisoryLockSQL waits for the lock. It then appends the grant time, by the server's clock, to
-	// application_name, where waiters can read it.
+	// advisoryLockSQL waits for the advisory lock on the table key $1. It then sets application_name to the holder's
+	// name $2 and the grant time, by the server's clock, so that waiters can report both.
 	advisoryLockSQL = `WITH granted AS MATERIALIZED (SELECT pg_advisory_lock(` + string(advisoryKey) + `))
 SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, false) FROM granted`
 
@@ -21,10 +21,13 @@ SELECT set_config('application_name', $2::text || ' +' || extract(epoch FROM clo
 type advisoryClaimer struct {
 	claimSet
 	server *pgServer
-	// automatic is true if ModeAuto selected this mode, so the database may be a mistake.
+	// automatic is true if ModeAuto selected this mode. The DSN may then name the wrong database by mistake, so Acquire
+	// also checks that the table is not claimed in another database of the server.
 	automatic bool
 }
 
+// openAdvisory returns the Claimer for ModeAdvisory. It returns a *SetupError if the server is unsupported, is behind
+// an undeclared pooler, or has ColdFront or the bakery installed in this database.
 func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	automatic := cfg.Mode == ModeAuto
 	cfg.Mode = ModeAdvisory
@@ -38,7 +41,8 @@ func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	return &advisoryClaimer{server: server, automatic: automatic}, nil
 }
 
-// checkPlain rejects advisory locks in a database where mode auto selects another lock.
+// checkPlain returns a *SetupError if ColdFront or the bakery is installed in the database. Writers in mode auto would
+// use that lock, and an advisory lock would not exclude them.
 func (s *pgServer) checkPlain(info serverInfo) error {
 	if !info.hasColdFront && !info.hasBakery {
 		return nil
@@ -69,7 +73,8 @@ func (a *advisoryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpti
 	})
 }
 
-// attempt opens a session and waits for the claim in it.
+// attempt opens a session, takes the locks in the order that o specifies, and returns the claim. After an error the
+// session is closed and nothing is held.
 func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
 	key := o.table
 	conn, err := a.server.connect(ctx)
@@ -77,6 +82,7 @@ func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, err
 		return nil, acquireError(ctx, key, err)
 	}
 
+	// Queue for the first lock, and then take the second without a long wait.
 	pid, err := a.lock(ctx, conn, o.first, o.waitOptions)
 	if err == nil && o.second != nil {
 		err = a.server.lockSecond(ctx, conn, advisoryKey, o)
@@ -104,7 +110,8 @@ func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, err
 	return a.adopt(ctx, a.server.cfg, g)
 }
 
-// lock prepares the session and waits for the lock. It returns the session's backend PID.
+// lock configures the session conn for a claim, and waits in it for the advisory lock on key. It returns the session's
+// backend PID. After an error the caller must discard the session, because the lock may have been granted anyway.
 func (a *advisoryClaimer) lock(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (int64, error) {
 	info, err := a.server.prepareSession(ctx, conn)
 	if err != nil {

@@ -12,7 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// DeadPeer is the policy for an unresponsive node in bakery mode.
+// DeadPeer is the policy for an unresponsive node in bakery mode. A claim normally needs the acknowledgment of every
+// node. The policy decides when a node may be skipped, which means that the claim is granted without its
+// acknowledgment.
 type DeadPeer string
 
 // Dead peer policies. DeadPeerQuorum and DeadPeerWait can be mixed safely.
@@ -23,41 +25,62 @@ const (
 	DeadPeerQuorum DeadPeer = "quorum"
 	// DeadPeerWait waits until the node comes back or is removed from the mesh.
 	DeadPeerWait DeadPeer = "wait"
-	// DeadPeerEscape skips the node after a window, even without a majority. Use it only if the
-	// node is known to be down. In a network partition both sides may hold the claim, and only the
-	// catalog's compare-and-swap protects the table.
+	// DeadPeerEscape skips a node that has been silent for a window, even without a majority. Use it only if the node
+	// is known to be down. In a network partition both sides may hold the claim, and only the catalog's
+	// compare-and-swap protects the table.
 	DeadPeerEscape DeadPeer = "escape"
 )
 
-// bakeryClaimer implements ModeBakery. A session-level advisory lock orders the writers of one node.
-// The claim itself is a row that replicates to the peers, which acknowledge it.
+// bakeryClaimer implements ModeBakery. A session-level advisory lock, the node-local lock, orders the writers of one
+// node. The claim itself is a row that replicates to the other nodes, the peers, which acknowledge (ack) it.
+//
+// A peer that is silent for a window may be skipped: the claim is then granted without its ack. That is safe because a
+// holder on the silent node stops in time. Half of the window is its lease, and the other half is left for a commit in
+// flight. For example, take three nodes and the default window of 20s. A writer on n1 holds the claim, and checks it
+// every 500ms. A writer on n2 is waiting.
+//
+//	0s     The network cuts n1 off. Its last contact with a majority was no later than this.
+//	9s     Verify on n1 still succeeds, because the contact was within 10s. It allows a commit until 19s.
+//	10s    From now on every check on n1 fails, so the claim is lost. No deadline can lie beyond 20s.
+//	19s    The commit on n1 has finished or has been abandoned.
+//	20s    n2 has seen no heartbeat of n1 for 20s, and n3 reports the same. Together they are a majority,
+//	       so n2 skips n1 and its writer is granted the claim.
+//
+// The nodes never compare clocks. Each writer measures these durations on its own clock.
 type bakeryClaimer struct {
 	claimSet
 	server   *pgServer
-	contacts *peerTracker
-	// pool keeps the sessions of released claims, for much less than the server's idle session timeout.
+	contacts *peerTracker // when each peer was last heard from; shared by all claims
+	// pool keeps the sessions of released claims for reuse. It closes them after a third of Timing.Lease, well before
+	// the server's idle session timeout.
 	pool *sessionPool
-	// disabled is set only by tests, to demonstrate that each protection is necessary.
+	// disabled holds the safety rules that are turned off. Only tests set it, to show that each rule is necessary.
 	disabled protection
 }
 
-// protection is a bit set of the safety rules that a writer follows besides waiting for acks.
+// protection is a bit set of the safety rules that a bakery writer follows, besides waiting for the other nodes to
+// acknowledge its claim. All rules always apply, except in tests that turn one off to show that it is necessary.
 type protection uint8
 
 const (
-	// protectMajority skips a peer only while a majority is in contact.
+	// protectMajority lets a writer continue without a silent node only while its own node is in contact with a
+	// majority.
 	protectMajority protection = 1 << iota
-	// protectAgreement skips a peer only if no responsive peer can reach it.
+	// protectAgreement lets a writer continue without a silent node only if no responsive node can reach the silent
+	// node.
 	protectAgreement
-	// protectLease withdraws a claim after half a window without a majority.
+	// protectLease makes a writer give up its claim after half a window without contact with a majority.
 	protectLease
-	// protectResync draws a ticket only after a majority has reported its ticket floor.
+	// protectResync lets a writer draw a ticket only after a majority has reported the number that a new ticket must
+	// exceed.
 	protectResync
-	// protectInFlight retains an expired claim while a commit may be in flight.
+	// protectInFlight keeps a lost claim in place, blocking other writers, while its commit may be in flight.
 	protectInFlight
 )
 
-// openBakery checks the server, the connection, the schema and the grants.
+// openBakery returns the Claimer for ModeBakery. It first checks the server, the connection, the schema and the role's
+// privileges, and returns a *SetupError if an operator must correct them. It reads the window from the mesh, and
+// derives the claim's timing from it.
 func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 	server, err := newServer(cfg)
 	if err != nil {
@@ -80,6 +103,8 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 		return nil, err
 	}
 
+	// Use the window that the mesh stores. A holder that assumed a longer window than the other writers would still be
+	// committing after they have skipped its node.
 	window, err := server.readWindow(ctx, conn)
 	if err != nil {
 		return nil, err
@@ -109,12 +134,14 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 	return b, b.sweep(ctx, conn)
 }
 
+// bakeryMissingError returns the *SetupError for a database without the bakery schema. cause may be nil.
 func (s *pgServer) bakeryMissingError(cause error) error {
 	return &SetupError{What: "schema bakery is not installed", Where: s.address, Err: cause,
 		Advice: "check that the DSN names the database of a node, or run: compactor claim install"}
 }
 
-// readWindow returns the mesh's window. It fails if the node accepts no claims.
+// readWindow returns the window that the mesh stores. It returns a *SetupError if the node accepts no claims, because
+// it is not an active member or because a change of the window is unfinished.
 func (s *pgServer) readWindow(ctx context.Context, conn *pgx.Conn) (time.Duration, error) {
 	var active bool
 	var micros *int64
@@ -131,12 +158,15 @@ func (s *pgServer) readWindow(ctx context.Context, conn *pgx.Conn) (time.Duratio
 	return time.Duration(*micros) * time.Microsecond, nil
 }
 
-// windowMicrosSQL reads the window from bakery.node() n as a number, which IntervalStyle cannot affect.
+// windowMicrosSQL is a SQL expression for the mesh's window in microseconds, in a query that selects from bakery.node()
+// n. Unlike the text of an interval, a number does not depend on IntervalStyle.
 const windowMicrosSQL = "(extract(epoch FROM n.claim_window) * 1000000)::bigint"
 
+// probeInterval returns how often a bakery writer checks its claim and asks the other nodes for a sign of life.
 func probeInterval(window time.Duration) time.Duration { return min(500*time.Millisecond, window/20) }
 
-// sweep removes rows left by earlier crashes, which also shows that the schema works.
+// sweep deletes the rows that crashed writers have left in the bakery's tables. Open calls it, which also shows that
+// the schema works.
 func (b *bakeryClaimer) sweep(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, b.server.cfg.Timing.Connect)
 	defer cancel()
@@ -161,9 +191,12 @@ func (b *bakeryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOption
 // errTimeout is the cancellation cause when AcquireOptions.Timeout expires.
 var errTimeout = errors.New("claim timeout expired")
 
-// acquire waits until waitCtx is done and derives the claim's context from ctx. If the process or
-// its node pauses, the lease can expire between the grant and its confirmation. The caller has not
-// seen the claim at that point, so it is safe to queue again.
+// acquire waits for the locks in o and returns the claim. waitCtx limits the wait, and the claim's context is derived
+// from ctx.
+//
+// If the process or its node pauses, the lease can expire between the grant and its confirmation. acquire then queues
+// again, as it does if the server has lost the waiting session. That is safe, because the caller has not seen the claim
+// yet.
 func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	for {
 		held, err := b.attempt(ctx, waitCtx, o)
@@ -175,7 +208,8 @@ func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, o lockOrder) (*Cla
 	}
 }
 
-// attempt waits for the claim in a dedicated session.
+// attempt makes one try to acquire the locks in o, in a session that it dedicates to the claim. waitCtx limits the
+// wait, and the claim's context is derived from ctx. After an error nothing is held, and the session is closed.
 func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	// Connecting is exempt from the timeout, so that even a short timeout can report the holder.
 	first, err := b.openSession(ctx, o.first, o.waitOptions)
@@ -183,6 +217,8 @@ func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Cla
 		return nil, acquireError(ctx, o.table, b.classify(err))
 	}
 
+	// Queue for the first lock, and then take the second without a long wait. After a failure, delete the claim rows
+	// explicitly, because they would outlive the session.
 	locks := bakeryLease{first}
 	err = first.wait(ctx, waitCtx)
 	if err == nil && o.second != nil {
@@ -211,8 +247,9 @@ func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Cla
 	return b.adopt(ctx, b.server.cfg, g)
 }
 
-// prepare configures a session for claims. It overrides role and database defaults: a statement
-// timeout would leave a claim behind, and a stricter isolation level would read stale rows.
+// prepare configures a session for bakery claims, and subscribes it to the notifications that announce acknowledgments.
+// It overrides role and database defaults: a statement timeout would leave a claim behind, and a stricter isolation
+// level would read stale rows.
 func (b *bakeryClaimer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := b.server.prepareSession(ctx, conn); err != nil {
 		return err
@@ -227,8 +264,9 @@ func (b *bakeryClaimer) prepare(ctx context.Context, conn *pgx.Conn) error {
 
 func (b *bakeryClaimer) classify(err error) error { return b.server.classifyBakery(err) }
 
-// classifyBakery converts errors that need an operator into a *SetupError. The schema raises the
-// SQLSTATE codes that start with BK.
+// classifyBakery converts an error of the bakery's SQL functions into a *SetupError if an operator must act: a missing
+// privilege, an outdated schema, or a SQLSTATE that starts with BK, which the schema itself raises. It returns other
+// errors unchanged.
 func (s *pgServer) classifyBakery(err error) error {
 	var pgErr *pgconn.PgError
 	if !errors.As(err, &pgErr) {
@@ -257,7 +295,9 @@ func (b *bakeryClaimer) Close() error {
 	return err
 }
 
-// openSession returns a pooled or new session with an up-to-date view of the peers.
+// openSession returns a bakeryLock for key that is ready to wait, but holds nothing yet. The lock has a pooled or new
+// session, and has read the current state of the other nodes. After a failover, opening a new session waits until the
+// claims of the former primary have expired.
 func (b *bakeryClaimer) openSession(ctx context.Context, key Key, opts waitOptions) (*bakeryLock, error) {
 	if conn := b.pool.get(); conn != nil {
 		s := newBakeryLock(b, conn, key, opts)

@@ -11,6 +11,7 @@ import (
 // The following lists name the SQL functions that each operation calls. Privileges are checked up
 // front, because a role that can acquire a claim but not release it would leave the claim behind.
 
+// claimFunctions lists the SQL functions that a writer calls to acquire, check and release a bakery claim.
 func claimFunctions() []string {
 	return []string{
 		"bakery.node()", "bakery.sweep()", "bakery.lock(text)", "bakery.claim(text, text)", "bakery.hello(text)", "bakery.goodbye()",
@@ -18,10 +19,17 @@ func claimFunctions() []string {
 		"bakery.withdraw(bigint)", "bakery.release(text, bigint)", "bakery.local_owner(text)",
 	}
 }
-func statusFunctions() []string   { return []string{"bakery.status(text)"} }
+
+// statusFunctions lists the SQL functions that reading the status of bakery claims requires.
+func statusFunctions() []string { return []string{"bakery.status(text)"} }
+
+// registryFunctions lists the SQL functions that Mesh.Registry requires.
 func registryFunctions() []string { return []string{"bakery.registered()"} }
+
+// registerFunctions lists the SQL functions that Mesh.Register requires.
 func registerFunctions() []string { return []string{"bakery.register(bigint, text)"} }
 
+// forceReleaseFunctions lists the SQL functions that Mesh.Find and Mesh.ForceRelease require.
 func forceReleaseFunctions() []string {
 	return []string{"bakery.status(text)", "bakery.node()", "bakery.release_force(bigint)"}
 }
@@ -32,8 +40,8 @@ const (
 	ownerRole  = "bakery_owner"
 )
 
-// checkGrants verifies that the session may call the functions, through role or otherwise. If not,
-// it returns a *SetupError with the missing GRANT statement.
+// checkGrants verifies that the session may call the bakery's functions, whether as a member of role or through other
+// grants. If not, it returns a *SetupError whose advice is the missing GRANT statement.
 func (s *pgServer) checkGrants(ctx context.Context, conn *pgx.Conn, role string, functions []string) error {
 	var member, usage bool
 	err := conn.QueryRow(ctx, `SELECT coalesce(pg_has_role(to_regrole($1::text), 'USAGE'), false), has_schema_privilege('bakery', 'USAGE')`, role).

@@ -13,18 +13,23 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// bakeryLock waits for and holds the bakery claim on one key. The locks of a table share a session. Only
-// one goroutine uses them at a time: first the caller of Acquire, then the keeper.
+// bakeryLock waits for and holds the bakery claim on one key, which is a table's name or its UUID. The two locks of a
+// table share a session. Only one goroutine uses them at a time: first the caller of Acquire, then the goroutine that
+// renews the claim.
+//
+// Its methods use the protocol's terms. A peer is another node, and an ack is a peer's consent to a claim. A poke is a
+// liveness request to the peers. A hello asks the peers for their floors, the numbers that a new ticket must exceed.
 type bakeryLock struct {
 	*bakeryClaimer
 	conn *pgx.Conn
 	key  Key
 	opts waitOptions
 
-	ticket int64
-	// sent maps each poke (a liveness request to the peers) to its send time. Poke 0 is the claim.
+	ticket int64 // zero before a ticket is drawn, and after it is withdrawn
+	// sent maps the number of each poke (a liveness request to the peers) to its send time. Number 0 stands for the
+	// claim itself, or for the hello that precedes it.
 	sent map[int64]time.Time
-	// lastPoke is when the latest poke was sent.
+	// lastPoke is when the latest liveness request, or the claim itself, was sent to the peers.
 	lastPoke time.Time
 	// pid is the real backend PID, which may differ from the PID that a pooler reports.
 	pid int64
@@ -32,42 +37,50 @@ type bakeryLock struct {
 	peers []peerView
 	// acked holds the nodes whose ack for the ticket was announced by NOTIFY.
 	acked map[int]bool
-	// hello is the ID of the latest request for the peers' ticket floors.
+	// hello is the ID of the latest request that asked the peers which number a new ticket must exceed.
 	hello int64
 	// lastReport is when OnWait was last called.
 	lastReport time.Time
-	// checkedAt is when the last attempt to enter began.
+	// checkedAt is when the waiting writer last began to check whether the claim can be granted. After the grant, the
+	// lease is counted from this time.
 	checkedAt time.Time
-	// giveWayAt is when a second lock stops waiting behind another claim. It is zero for a first lock.
+	// giveWayAt is when the second lock of a claim stops waiting behind another node's claim, so that the first lock
+	// can be released. It is zero for a first lock, which waits until the timeout.
 	giveWayAt time.Time
 }
 
-// peerView is the state of one peer with respect to a ticket: a row of bakery.waiting.
+// peerView is what the local node knows about one other node with respect to a writer's ticket. It is a row of
+// bakery.waiting.
 type peerView struct {
 	node           int
 	name           string
-	acked          bool
-	heartbeat      string
-	poke           *int64
-	peerHeartbeats map[string]string
-	blockingTicket *int64
-	blockingHolder *string
-	blockingFor    time.Duration
+	acked          bool              // the peer has consented to the claim
+	heartbeat      string            // opaque; it changes while replication with the peer works
+	poke           *int64            // number of the latest request to which the peer has responded, or nil
+	peerHeartbeats map[string]string // the heartbeats that the peer reported for other nodes, by node number
+	blockingTicket *int64            // the peer's own claim on the table that goes first, or nil
+	blockingHolder *string           // the name of that claim's writer, or nil
+	blockingFor    time.Duration     // how long that writer has held the claim or waited for it
 }
 
 func newBakeryLock(b *bakeryClaimer, conn *pgx.Conn, key Key, opts waitOptions) *bakeryLock {
 	return &bakeryLock{bakeryClaimer: b, conn: conn, key: key, opts: opts, sent: map[int64]time.Time{}, acked: map[int]bool{}}
 }
 
-// ticketStateSQL reads the state of a ticket or hello in one round trip. It pokes if $2 is true.
+// ticketStateSQL returns a row for each other node, with that node's response to $1, which is a ticket or the ID of a
+// bakery.hello request. Each row also tells whether this session holds the claim. If $2 is true, the same round trip
+// sends the nodes a new liveness request (a poke).
 const ticketStateSQL = `WITH own AS MATERIALIZED (
   SELECT CASE WHEN $2::boolean THEN bakery.poke($1::bigint) END AS poke, bakery.holding($1::bigint) AS holding)
 SELECT own.poke, own.holding, pg_backend_pid(), w.node, w.name, w.acked, w.heartbeat, w.poke, w.reach, w.behind_ticket, w.behind_holder,
        extract(epoch FROM clock_timestamp() - w.behind_since)::float8
   FROM own LEFT JOIN bakery.waiting($1::bigint) w ON true`
 
-// refresh reads the state of a ticket or hello and updates contacts and peers. If poke is true, it
-// also pokes the peers and reports whether the claim exists.
+// refresh reads the current state of the other nodes into l.peers, and records their signs of life in l.contacts. id
+// selects the request whose responses are read: a ticket, the ID of a bakery.hello request, or 0 for none.
+//
+// If poke is true, refresh also sends the nodes a liveness request, and reports whether the claim row still exists.
+// Otherwise exists is always false. The query ignores the cancellation of ctx, and is bounded by Timing.Verify.
 func (l *bakeryLock) refresh(ctx context.Context, id int64, poke bool) (exists bool, err error) {
 	ctx, cancel := l.statementContext(ctx)
 	defer cancel()
@@ -75,8 +88,11 @@ func (l *bakeryLock) refresh(ctx context.Context, id int64, poke bool) (exists b
 	return exists, err
 }
 
-// readState is like refresh, but is bounded only by ctx. It also reports whether this session holds
-// the claim.
+// readState reads the other nodes' responses to the ticket or request id into l.peers, and records their signs of life
+// in l.contacts. If poke is true, it also sends them a liveness request. Only ctx bounds the query.
+//
+// holding is true if the claim has been granted and this session still holds it. exists is true if poke is true and the
+// claim row still exists, whether or not it has been granted.
 func (l *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holding, exists bool, err error) {
 	sent := l.server.cfg.Now()
 	rows, err := l.conn.Query(ctx, ticketStateSQL, id, poke)
@@ -108,8 +124,9 @@ func (l *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holdin
 	return holding, pokeID != nil, nil
 }
 
-// scanPeer scans a row of ticketStateSQL. In a single-node mesh the only row describes no peer, and
-// isPeer is false.
+// scanPeer scans a row of ticketStateSQL and returns the state of the node that the row describes. It stores the
+// columns about the caller's own session, which every row repeats, in pokeID, holding and pid. In a single-node mesh
+// the only row describes no other node, and isPeer is false.
 func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerView, isPeer bool, err error) {
 	var (
 		node   *int
@@ -137,12 +154,14 @@ func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerV
 	return p, true, err //nolint:wrapcheck // The caller adds the ticket.
 }
 
-// statementContext returns the context for one statement. It has its own timeout and ignores the
+// statementContext returns the context for one SQL statement. The context expires after Timing.Verify and ignores the
 // cancellation of ctx, because an interrupted statement would leave a claim behind.
 func (l *bakeryLock) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), l.server.cfg.Timing.Verify)
 }
 
+// queryValue runs a query that returns one value, and scans the value into dest. It ignores the cancellation of ctx,
+// and is bounded by Timing.Verify. action describes the query in an error.
 func (l *bakeryLock) queryValue(ctx context.Context, action string, dest any, sql string, args ...any) error {
 	ctx, cancel := l.statementContext(ctx)
 	defer cancel()
@@ -152,7 +171,8 @@ func (l *bakeryLock) queryValue(ctx context.Context, action string, dest any, sq
 	return nil
 }
 
-// recordContacts updates contacts from l.peers, which was read by a query sent at the given time.
+// recordContacts copies the signs of life in l.peers to l.contacts: each node's heartbeat, its responses, and the
+// heartbeats that it reports for other nodes. sent is the send time of the query that read l.peers.
 func (l *bakeryLock) recordContacts(sent time.Time) {
 	for _, p := range l.peers {
 		l.contacts.recordHeartbeat(p.node, p.heartbeat, sent)
@@ -178,6 +198,7 @@ func (l *bakeryLock) recordContacts(sent time.Time) {
 	}
 }
 
+// nodes returns the numbers of all nodes of the mesh except the local node.
 func (l *bakeryLock) nodes() []int {
 	nodes := make([]int, len(l.peers))
 	for i, p := range l.peers {
@@ -186,18 +207,21 @@ func (l *bakeryLock) nodes() []int {
 	return nodes
 }
 
-// hasLease reports whether a majority was in contact within half a window.
+// hasLease reports whether this writer may keep its ticket or claim. That requires contact with a majority of the nodes
+// within the last half window. Without that contact, the other nodes may soon continue without this node.
 func (l *bakeryLock) hasLease() bool {
 	return l.disabled&protectLease != 0 || l.hasMajority(l.server.cfg.Window/2)
 }
 
-// hasMajority reports whether this node and its recent contacts form a majority. DeadPeerEscape
-// waives the requirement.
+// hasMajority reports whether this node and the nodes that have responded to a request no older than within form a
+// majority of the mesh. It is always true under DeadPeerEscape, which waives the requirement.
 func (l *bakeryLock) hasMajority(within time.Duration) bool {
 	return l.server.cfg.DeadPeer == DeadPeerEscape || l.disabled&protectMajority != 0 || l.contacts.hasMajority(l.nodes(), within)
 }
 
-// canSkip reports whether the claim may be granted without the peer's ack.
+// canSkip reports whether the claim may be granted without the acknowledgment of node p, because p counts as dead. The
+// node must have been silent for a whole window. Under DeadPeerQuorum, a majority must also be in contact and confirm
+// the silence. Under DeadPeerWait, the result is always false.
 func (l *bakeryLock) canSkip(p peerView) bool {
 	window := l.server.cfg.Window
 	switch {
@@ -215,7 +239,9 @@ func (l *bakeryLock) canSkip(p peerView) bool {
 	return l.disabled&protectAgreement != 0 || l.contacts.isUnreachable(p.node, l.nodes(), window)
 }
 
-// insertClaim draws a ticket and inserts the claim row. The session must hold the node-local lock.
+// insertClaim draws a ticket, stores it in l.ticket, and inserts the claim row, which replicates to the other nodes.
+// The session must hold the advisory lock that orders this node's writers. insertClaim returns a *SetupError if the
+// mesh's window has changed since Open, because this process would measure its lease with the wrong window.
 func (l *bakeryLock) insertClaim(ctx context.Context) error {
 	sent := l.server.cfg.Now()
 	clear(l.sent)
@@ -239,7 +265,9 @@ func (l *bakeryLock) insertClaim(ctx context.Context) error {
 	return nil
 }
 
-// enter asks the server to grant the claim, passing the peers to skip and their last heartbeats.
+// enter asks the local node to mark the claim as granted, and reports whether it did. It names the silent nodes whose
+// acknowledgment is not needed, each with the last heartbeat that was seen. The server grants nothing if such a
+// heartbeat has changed since, because that node is alive after all. After false, the caller keeps waiting.
 func (l *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
 	skip := []int32{}
 	heartbeats := []string{}
@@ -254,7 +282,8 @@ func (l *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
 	return entered, err
 }
 
-// withdraw deletes the claim but keeps the node-local lock.
+// withdraw gives up the ticket by deleting the claim row. The session keeps the advisory lock that orders this node's
+// writers, so it can draw a new ticket ahead of them.
 func (l *bakeryLock) withdraw(ctx context.Context) error {
 	var existed bool
 	err := l.queryValue(ctx, "withdraw claim", &existed, "SELECT bakery.withdraw($1::bigint)", l.ticket)
@@ -262,9 +291,11 @@ func (l *bakeryLock) withdraw(ctx context.Context) error {
 	return err
 }
 
-// check verifies that this session holds the claim and that a majority was in
-// contact within half a window. It does not withdraw an expired claim: the keeper does that once no
-// commit can be in flight.
+// check renews a held claim. It returns errNotHeld if this session no longer holds the claim, and errOutOfContact if no
+// majority of the nodes has responded within half a window. It also sends the liveness requests whose responses later
+// checks rely on.
+//
+// It leaves the row of an expired claim in place. The keeper releases the claim once no commit can be in flight.
 func (l *bakeryLock) check(ctx context.Context) error {
 	pokeDue := l.server.cfg.Now().Sub(l.lastPoke) >= l.server.cfg.Timing.Probe/2
 	holding, _, err := l.readState(ctx, l.ticket, pokeDue)
@@ -287,8 +318,9 @@ func (l *bakeryLock) check(ctx context.Context) error {
 	return nil
 }
 
-// contentionCheck looks for waiters in the node-local queue, and in the claims of the other nodes. It
-// copies what it needs, because the session belongs to the keeper from now on.
+// contentionCheck returns the function with which Claim.Contended looks for writers that wait for this lock, on this
+// node or on another. The function also reports true if a node has not responded lately, because its waiters may not be
+// visible. It works on copies of l's fields, because only the goroutine that renews the claim may use l from now on.
 func (l *bakeryLock) contentionCheck() contentionCheck {
 	server, contacts := l.server, l.contacts
 	ref := l.key.String()
@@ -309,8 +341,13 @@ func (l *bakeryLock) contentionCheck() contentionCheck {
 	})
 }
 
-// waitForAcks waits until every required ack for a ticket or hello has been announced, limit elapses or
-// ctx is done. Unless mayReturn is true, it waits for at least one new notification.
+// waitForAcks sleeps until it is worth reading the state of the other nodes again. It listens for the notifications
+// that announce their acknowledgments of id, a ticket or the ID of a bakery.hello request. It returns nil once every
+// node has acknowledged or counts as dead, and also once limit has elapsed. It returns an error if ctx is done or the
+// connection fails.
+//
+// If mayReturn is false, it returns before limit only after at least one new notification, so that a loop does not
+// spin.
 func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -336,10 +373,11 @@ func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Durat
 	return ctx.Err() //nolint:wrapcheck // waitError adds the cause.
 }
 
-// errWithdrawn means that the claim was withdrawn and a new ticket must be drawn.
+// errWithdrawn means that a waiting writer's ticket was given up or deleted. The writer must draw a new ticket.
 var errWithdrawn = errors.New("the claim was withdrawn")
 
-// bakeryLease implements lease for the locks of one session, in the reverse order of their acquisition.
+// bakeryLease is a held bakery claim, which the keeper checks and releases through the lease interface. It lists the
+// claim's one or two locks, which share a session, in the reverse order of their acquisition.
 type bakeryLease []*bakeryLock
 
 func (l bakeryLease) check(ctx context.Context) error {
@@ -351,15 +389,17 @@ func (l bakeryLease) check(ctx context.Context) error {
 	return nil
 }
 
+// session returns the locks' shared connection as a pgLease that is good only for idle and abandon.
 func (l bakeryLease) session() *pgLease { return &pgLease{server: l[0].server, conn: l[0].conn} }
 
 func (l bakeryLease) idle(ctx context.Context) error { return l.session().idle(ctx) }
 
-// abandon closes the session, which frees the node-local locks. The claim rows are deleted by the node's next
-// claim or a waiter's next poke.
+// abandon closes the session, which frees its advisory locks on this node. The claim rows remain until this node's next
+// claim, or a liveness request of a writer that waits on another node, deletes them.
 func (l bakeryLease) abandon() { l.session().abandon() }
 
-// release returns the session to the pool. After an error it is closed, which also frees the table.
+// release deletes the claim rows, frees the advisory locks and returns the session to the pool. After an error it
+// closes the session, which also frees the table.
 func (l bakeryLease) release(ctx context.Context) error {
 	s := l[0]
 	sql, args := l.releaseSQL()
@@ -371,8 +411,9 @@ func (l bakeryLease) release(ctx context.Context) error {
 	return nil
 }
 
-// releaseSQL returns the statements that delete the claims and send the acks that they deferred. Each claim has its
-// own transaction, because one that held two gates could deadlock.
+// releaseSQL returns the statements, and their arguments, that release the locks and acknowledge the claims that were
+// waiting for them. Each lock is released in its own transaction. A release takes a transaction-level lock on its key
+// (the schema's gate), and a transaction that held two of those could deadlock.
 func (l bakeryLease) releaseSQL() (sql string, args []any) {
 	var statements strings.Builder
 	for _, lock := range l {

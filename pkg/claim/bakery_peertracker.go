@@ -5,14 +5,18 @@ import (
 	"time"
 )
 
-// peerTracker records when this process last heard from each peer, on the local monotonic clock. It is
-// shared between claims, so only the first claim has to wait for a dead node. It is safe for
-// concurrent use.
+// peerTracker records when this process last heard from each of the other nodes of a bakery, the peers. Writers use it
+// to decide whether their node is in contact with a majority, and whether they may continue without a silent peer. It
+// uses the local monotonic clock, and is safe for concurrent use. It is shared between claims, so only the first claim
+// has to wait a window for a dead node.
+//
+// It tracks two signs of life. A heartbeat is an opaque value that keeps changing while replication with a peer works.
+// A response is a peer's reply to a request of this process, which shows that replication works in both directions.
 type peerTracker struct {
 	now func() time.Time
 
 	mu sync.Mutex
-	// heartbeats holds each peer's latest heartbeat as seen by the local node.
+	// heartbeats holds each peer's latest heartbeat as seen by the local node, by node number.
 	heartbeats map[int]heartbeatObservation
 	// reports holds the heartbeats that peers have reported for each other.
 	reports map[reportKey]heartbeatObservation
@@ -20,10 +24,12 @@ type peerTracker struct {
 	lastContact map[int]time.Time
 }
 
+// reportKey identifies what one node, the reporter, has seen of the heartbeat of another node, the subject.
 type reportKey struct{ reporter, subject int }
 
-// heartbeatObservation is an interval in which a heartbeat did not change. It runs from the arrival of the
-// first response to the send time of the latest request, so it never overstates the silence.
+// heartbeatObservation records for how long a node's heartbeat has kept the same value, which is how long that node has
+// been silent. The interval runs from the arrival of the first response with that value to the send time of the latest
+// request that returned it. It therefore never overstates the silence.
 type heartbeatObservation struct {
 	heartbeat    string
 	since, until time.Time
@@ -36,7 +42,8 @@ func newPeerTracker(now func() time.Time) *peerTracker {
 // unchangedFor returns how long the heartbeat is known not to have advanced.
 func (o heartbeatObservation) unchangedFor() time.Duration { return o.until.Sub(o.since) }
 
-// update extends the observation, or starts a new interval if the heartbeat has changed.
+// update returns the observation after another reading of the heartbeat, which was requested at sent and received at
+// arrived. An unchanged heartbeat extends the silence until sent. A changed heartbeat starts a new interval at arrived.
 func (o heartbeatObservation) update(heartbeat string, sent, arrived time.Time) heartbeatObservation {
 	if o.since.IsZero() || o.heartbeat != heartbeat {
 		return heartbeatObservation{heartbeat: heartbeat, since: arrived, until: arrived}
@@ -56,14 +63,15 @@ func (t *peerTracker) recordResponse(peer int, sent time.Time) {
 	}
 }
 
-// recordHeartbeat records a peer's heartbeat as seen by the local node.
+// recordHeartbeat records a peer's heartbeat as seen by the local node, in a query that was sent at the given time.
 func (t *peerTracker) recordHeartbeat(peer int, heartbeat string, sent time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.heartbeats[peer] = t.heartbeats[peer].update(heartbeat, sent, t.now())
 }
 
-// recordReport records the heartbeat that one peer reported for another.
+// recordReport records the heartbeat of node subject as node reporter has seen it. The report is the response to a
+// request that was sent at the given time.
 func (t *peerTracker) recordReport(reporter, subject int, heartbeat string, sent time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,14 +79,15 @@ func (t *peerTracker) recordReport(reporter, subject int, heartbeat string, sent
 	t.reports[r] = t.reports[r].update(heartbeat, sent, t.now())
 }
 
-// silentFor returns how long the peer's heartbeat has not advanced on the local node.
+// silentFor returns how long the peer's heartbeat, as seen by the local node, is known not to have changed. It returns
+// zero for a peer that has not been observed.
 func (t *peerTracker) silentFor(peer int) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.heartbeats[peer].unchangedFor()
 }
 
-// inContact returns the peers that responded to a request sent within the given duration.
+// inContact returns the peers that have responded to a request that was sent no longer ago than within.
 func (t *peerTracker) inContact(peers []int, within time.Duration) []int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,13 +100,17 @@ func (t *peerTracker) inContact(peers []int, within time.Duration) []int {
 	return found
 }
 
-// hasMajority reports whether this node and the peers in contact are more than half of all nodes.
+// hasMajority reports whether this node and the peers in contact are more than half of all nodes. peers lists all other
+// nodes. A peer is in contact if it has responded to a request that was sent no longer ago than within. For example, a
+// mesh of three nodes needs one peer in contact, and a mesh of four or five needs two.
 func (t *peerTracker) hasMajority(peers []int, within time.Duration) bool {
 	return 2*(len(t.inContact(peers, within))+1) > len(peers)+1
 }
 
-// isUnreachable reports whether every peer in contact has confirmed, within the last half window,
-// that it has not heard from node for a whole window.
+// isUnreachable reports whether the responsive peers agree that node is silent, rather than just cut off from the local
+// node. Every peer that has responded within the last half window must have confirmed, within that time, that it has
+// not heard from node for a whole window. The result is false if node itself has responded. It is true if no peer has
+// responded, so the caller must also check for a majority.
 func (t *peerTracker) isUnreachable(node int, peers []int, window time.Duration) bool {
 	contact := t.inContact(peers, window/2)
 	t.mu.Lock()

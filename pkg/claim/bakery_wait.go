@@ -11,8 +11,12 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// wait takes the node-local lock and then draws tickets until one is granted. After a failure,
-// closing the session frees the lock, and either discard or the next writer deletes the claim row.
+// wait blocks until the claim on l.key is granted. It queues for the advisory lock that orders this node's writers, and
+// then draws tickets until the other nodes acknowledge one. ctx is the caller's context, and waitCtx is ctx with the
+// timeout of Acquire. wait returns a *HeldError if that timeout expires.
+//
+// After a failure the caller must discard the session. That frees the advisory lock, and either the caller or the next
+// writer deletes the claim row.
 func (l *bakeryLock) wait(ctx, waitCtx context.Context) error {
 	if err := l.lock(ctx); err != nil {
 		return err
@@ -27,8 +31,10 @@ func (l *bakeryLock) wait(ctx, waitCtx context.Context) error {
 	}
 }
 
-// waitAfter takes the second lock of a claim with a single ticket. It returns errSecondLockBusy if another writer is
-// ahead, or if the peers take so long that the lease of the first lock ends.
+// waitAfter acquires l as the second of a claim's two locks (the table's name and its UUID), in the session that
+// already holds first. It draws only one ticket and waits only briefly, because nothing renews first during the wait.
+// It returns errSecondLockBusy if another writer is ahead, or if the other nodes take so long that the lease of first
+// ends.
 func (l *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrder) error {
 	l.pid = first.pid
 	l.peers = slices.Clone(first.peers)
@@ -46,7 +52,9 @@ func (l *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrd
 	return l.waitError(ctx, ctx, err)
 }
 
-// waitError replaces the error of an interrupted statement with the reason for the interruption.
+// waitError turns err, the result of a wait, into the error for Acquire; nil stays nil. It reports why the wait was
+// interrupted: the cancellation if ctx is done, a *HeldError if only waitCtx has timed out, and errPaused if a single
+// statement timed out.
 func (l *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 	switch {
 	case err == nil:
@@ -62,7 +70,8 @@ func (l *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 	return fmt.Errorf("acquire claim %s: %w", l.key, err)
 }
 
-// lock waits for the node-local lock while a second connection monitors its holder.
+// lock waits for the advisory lock that orders this node's writers of the table. A writer must hold that lock before it
+// draws a ticket. During the wait, a second connection looks up the holder for progress reports.
 func (l *bakeryLock) lock(ctx context.Context) error {
 	w := &pgWait{server: l.server, key: l.key, conn: l.conn, opts: l.opts}
 	w.block = func(ctx context.Context) error {
@@ -90,7 +99,9 @@ func (l *bakeryLock) lock(ctx context.Context) error {
 	return w.run(ctx)
 }
 
-// attempt draws one ticket and waits for its acks. It returns errWithdrawn to request a retry.
+// attempt draws one ticket and waits until the other nodes have acknowledged it. It returns nil once the claim is
+// granted. errWithdrawn means that the ticket was given up, and that the caller may call attempt again.
+// errSecondLockBusy means that l is a claim's second lock and another writer is ahead.
 func (l *bakeryLock) attempt(ctx context.Context) error {
 	// Synchronize with a majority first, so that the ticket is higher than any ever granted.
 	if err := l.syncFloor(ctx); err != nil {
@@ -106,6 +117,8 @@ func (l *bakeryLock) attempt(ctx context.Context) error {
 		return l.withdrawForRetry(ctx, "the claim took too long to insert")
 	}
 
+	// Wait for the acks, and try to enter whenever they may be complete. Give up the ticket if it cannot be granted and
+	// would only block other writers.
 	claimed := l.server.cfg.Now()
 	for first := true; ; first = false {
 		// After the first pass, wait for a new notification or the poll interval to avoid spinning.
@@ -127,7 +140,10 @@ func (l *bakeryLock) attempt(ctx context.Context) error {
 	}
 }
 
-// tryEnter refreshes the peers, pokes them if a poke is due, and enters if no ack is outstanding.
+// tryEnter checks once whether the waiting claim can be granted, and reports whether it now is. That requires every
+// other node to have acknowledged it or to count as dead. tryEnter also sends the nodes a liveness request if one is
+// due. It returns errWithdrawn if the ticket is gone: an operator has deleted it, or tryEnter gave it up because no
+// majority is in contact.
 func (l *bakeryLock) tryEnter(ctx context.Context) (entered bool, err error) {
 	l.checkedAt = l.server.cfg.Now()
 	pokeDue := l.checkedAt.Sub(l.lastPoke) >= l.server.cfg.Timing.Probe
@@ -145,28 +161,37 @@ func (l *bakeryLock) tryEnter(ctx context.Context) (entered bool, err error) {
 	return l.enter(ctx)
 }
 
-// mustGiveWay reports whether a second lock has waited long enough behind a claim on another node.
+// mustGiveWay reports whether l, as the second of a claim's two locks, should stop waiting so that the writer can
+// release the first. That is the case once l.giveWayAt has passed and a claim on another node is still ahead. It is
+// always false for a first lock.
 func (l *bakeryLock) mustGiveWay() bool {
 	isAhead := func(p peerView) bool { return !p.acked && !l.canSkip(p) && p.blockingTicket != nil }
 	return !l.giveWayAt.IsZero() && l.server.cfg.Now().After(l.giveWayAt) && slices.ContainsFunc(l.peers, isAhead)
 }
 
-// pollInterval returns how long to listen before the next refresh.
+// pollInterval returns how long a waiting writer listens for acknowledgments before it queries the state of the other
+// nodes again. That is the time until the next liveness request is due, but at least 1ms and at most 100ms.
 func (l *bakeryLock) pollInterval() time.Duration {
 	return max(time.Millisecond, min(100*time.Millisecond, l.server.cfg.Timing.Probe-l.server.cfg.Now().Sub(l.lastPoke)))
 }
 
-// hasAllAcks reports whether every peer has acked or can be skipped.
+// hasAllAcks reports whether, as of the last query, every other node has acknowledged the ticket or counts as dead.
 func (l *bakeryLock) hasAllAcks() bool {
 	return !slices.ContainsFunc(l.peers, func(p peerView) bool { return !p.acked && !l.canSkip(p) })
 }
 
-// allAcksAnnounced is like hasAllAcks, but also counts notifications since the last refresh.
+// allAcksAnnounced reports whether every other node has acknowledged the ticket or counts as dead. It includes the
+// acknowledgments that NOTIFY has announced but that no query has read yet.
 func (l *bakeryLock) allAcksAnnounced() bool {
 	return !slices.ContainsFunc(l.peers, func(p peerView) bool { return !p.acked && !l.acked[p.node] && !l.canSkip(p) })
 }
 
-// syncFloor requests every peer's ticket floor and waits for a majority to respond.
+// syncFloor ensures that the next ticket of this node is higher than every ticket that has been granted for the table.
+// A node that was cut off may have missed claims, and too low a ticket would go ahead of the holder's.
+//
+// It asks every other node for its floor, the number that a new ticket must exceed, and waits until a majority has
+// responded or ctx is done. Each response raises the local floor. No request is needed if a majority was in contact
+// within a quarter of a window.
 func (l *bakeryLock) syncFloor(ctx context.Context) error {
 	if l.disabled&protectResync != 0 {
 		for _, node := range l.nodes() {
@@ -180,6 +205,7 @@ func (l *bakeryLock) syncFloor(ctx context.Context) error {
 		return ctx.Err() //nolint:wrapcheck // waitError adds the cause.
 	}
 
+	// Send a hello, which requests the floors, and poll for the responses. Repeat it until enough peers respond.
 	for {
 		clear(l.sent)
 		clear(l.acked)
@@ -205,7 +231,8 @@ func (l *bakeryLock) syncFloor(ctx context.Context) error {
 	}
 }
 
-// isFloorSynced reports whether a majority has responded. Under DeadPeerEscape, every peer must
+// isFloorSynced reports whether enough nodes have sent the number that a new ticket must exceed, so that a ticket may
+// be drawn. A majority must have responded within a quarter of a window. Under DeadPeerEscape, every other node must
 // instead have responded or been silent for a window.
 func (l *bakeryLock) isFloorSynced() bool {
 	if l.server.cfg.DeadPeer != DeadPeerEscape {
@@ -219,7 +246,9 @@ func (l *bakeryLock) isFloorSynced() bool {
 	return true
 }
 
-// withdrawalReason returns why the current ticket should be withdrawn, or "" to keep waiting.
+// withdrawalReason decides whether a writer that has waited this long with its ticket should give it up and draw a new
+// ticket. It returns the reason for the log, or "" to keep waiting. After half a window, a ticket is given up if a node
+// that has not acknowledged it is silent but may not be skipped, or is alive but seems to have missed the claim.
 func (l *bakeryLock) withdrawalReason(waited time.Duration) string {
 	window := l.server.cfg.Window
 	if waited < window/2 {
@@ -242,7 +271,8 @@ func (l *bakeryLock) withdrawalReason(waited time.Duration) string {
 	return ""
 }
 
-// withdrawForRetry withdraws the claim and returns errWithdrawn if that succeeds.
+// withdrawForRetry gives up the current ticket and logs the reason. It never returns nil: the result is errWithdrawn,
+// which tells the caller to draw a new ticket, or the error of the statement.
 func (l *bakeryLock) withdrawForRetry(ctx context.Context, reason string) error {
 	l.server.cfg.Logger.Debug().Str("table", l.key.String()).Int64("ticket", l.ticket).Str("reason", reason).Msg("claim withdrawn")
 	if err := l.withdraw(ctx); err != nil {
@@ -251,7 +281,8 @@ func (l *bakeryLock) withdrawForRetry(ctx context.Context, reason string) error 
 	return errWithdrawn
 }
 
-// yield withdraws the claim and backs off briefly so that other writers can proceed.
+// yield gives up the current ticket and sleeps for an eighth of a window, so that writers on other nodes can proceed.
+// It returns errWithdrawn, which tells the caller to draw a new ticket, or the error of the statement.
 func (l *bakeryLock) yield(ctx context.Context, reason string) error {
 	if err := l.withdrawForRetry(ctx, reason); !errors.Is(err, errWithdrawn) {
 		return err
@@ -264,7 +295,8 @@ func (l *bakeryLock) yield(ctx context.Context, reason string) error {
 	return errWithdrawn
 }
 
-// reportProgress calls OnWait, at most once per Timing.Monitor.
+// reportProgress tells AcquireOptions.OnWait which node the writer is waiting for. It does so at most once per
+// Timing.Monitor, and not during the first monitorDelay of the wait.
 func (l *bakeryLock) reportProgress() {
 	now := l.server.cfg.Now()
 	if l.opts.OnWait == nil || now.Sub(l.lastReport) < l.server.cfg.Timing.Monitor {
@@ -280,7 +312,8 @@ func (l *bakeryLock) reportProgress() {
 	l.opts.OnWait(state.Waiting)
 }
 
-// waitState describes the peer that blocks the claim.
+// waitState describes why the claim has not been granted yet, for progress reports and timeout errors. It names a
+// writer on another node that is ahead, or else the first node whose acknowledgment is missing.
 func (l *bakeryLock) waitState() waitState {
 	state := waitState{queued: true}
 	for _, p := range l.peers {

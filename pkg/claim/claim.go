@@ -11,15 +11,17 @@ import (
 type Claimer interface {
 	// Mode returns the mode in use, never ModeAuto.
 	Mode() Mode
-	// Acquire waits for the table's claim and returns it. It returns a *HeldError if the timeout
-	// expires, a *SetupError if the server's settings make the claim unsafe, and a wrapped
-	// context.Cause(ctx) if ctx is done. Any other error means that PostgreSQL failed. After an
-	// error nothing is held or queued, and it is safe to retry.
+	// Acquire waits for the table's claim and returns it. The caller must release the claim.
+	//
+	// It returns a *HeldError if opts.Timeout expires, a *SetupError if the server's settings make the claim unsafe,
+	// and a wrapped context.Cause(ctx) if ctx is done. It returns a *LostError if the claim was granted but could not
+	// be confirmed in time, for example because the process was paused. Any other error means that the key is invalid,
+	// or that PostgreSQL or the lock file failed. After an error nothing is held or queued, and it is safe to retry.
 	Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error)
 
-	// Status returns the table's holder and waiters. It does not queue or change anything, and may
-	// be called while claims are held. It fails if the key is invalid or the authority cannot be
-	// queried. It is safe to retry.
+	// Status returns the table's holder and waiters. It does not queue or change anything, and may be called while
+	// claims are held. It fails if the key is invalid, or if PostgreSQL or the lock file cannot be read. It is safe to
+	// retry.
 	Status(ctx context.Context, key Key) (Status, error)
 
 	// Close releases every claim that is still held. It is idempotent.
@@ -29,6 +31,8 @@ type Claimer interface {
 // validatingClaimer wraps the Claimer of any mode and rejects invalid keys.
 type validatingClaimer struct{ Claimer }
 
+// Acquire implements [Claimer.Acquire]. In every mode, it reports a grant that expired before it could be confirmed as
+// a *LostError.
 func (v validatingClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
 	if err := key.Validate(); err != nil {
 		return nil, err
@@ -51,13 +55,14 @@ type AcquireOptions struct {
 	// OnWait, if set, receives progress about once a second. It may be called from another
 	// goroutine, but never concurrently or after Acquire has returned. It must not block.
 	OnWait func(Waiting)
-	// KeepRecent keeps [Claim.IsRecent] true for as long as a ColdFront mesh grants claims promptly. From the
-	// start of the wait, it claims an unused name about once a second, over a second connection. It has no effect
-	// on a single node or in other modes.
+	// KeepRecent keeps [Claim.IsRecent] true through a long wait or hold, for as long as a ColdFront mesh grants claims
+	// promptly. To test that, the Claimer claims and releases an unused name about once a second, over a second
+	// connection, from the start of the wait until Release. Each test writes rows to every node. KeepRecent has no
+	// effect on a single node or in other modes.
 	KeepRecent bool
 }
 
-// Waiting describes a wait in progress.
+// Waiting describes a call to Acquire that is still waiting. It is passed to AcquireOptions.OnWait.
 type Waiting struct {
 	// Elapsed is the time spent waiting so far.
 	Elapsed time.Duration
@@ -79,10 +84,10 @@ type Claim struct {
 	acquiredAt time.Time
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
-	keeper     *keeper
-	contended  []contentionCheck
-	acks       *ackClock // nil except on a ColdFront mesh
-	untrack    func(*Claim)
+	keeper     *keeper           // renews, verifies and releases the claim
+	contended  []contentionCheck // one for each lock of the claim
+	acks       *ackClock         // decides IsRecent; nil except on a ColdFront mesh
+	untrack    func(*Claim)      // removes the claim from those that Claimer.Close releases
 }
 
 // Context returns a child of the context passed to Acquire. It is also canceled when the claim is
@@ -92,39 +97,43 @@ type Claim struct {
 // that cleanup still runs under the claim.
 func (c *Claim) Context() context.Context { return c.ctx }
 
-// Verify checks with the authority that the claim is still held. It returns the deadline by which a
-// commit must finish or be abandoned: one lease after the check was sent.
+// Verify checks with PostgreSQL, or with the lock file in file mode, that the claim is still held. Call it just before
+// a commit. It returns the deadline by which the commit must finish or be abandoned.
 //
-// It returns a *LostError if the claim is lost, in which case the claim's context is canceled too.
-// If ctx is done first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and
-// Verify may be called again.
+// The deadline is one lease after the check was sent. That is Timing.Lease minus Timing.Grace in the advisory and
+// coldfront modes, half of the window in bakery mode, and Timing.FileCAS in the file and none modes.
+//
+// It returns a *LostError if the claim is lost, in which case the claim's context is canceled too. If ctx is done
+// first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and Verify may be called again.
 //
 // On a ColdFront mesh, Verify consults only the local node. Check [Claim.IsRecent] as well.
 func (c *Claim) Verify(ctx context.Context) (time.Time, error) {
 	return c.keeper.verify(ctx)
 }
 
-// IsRecent reports whether the claim was granted recently enough for a commit. It is always true, except on a
-// ColdFront mesh. There, a node that seems silent is skipped without being told, and a writer on another node can
-// then hold the table too.
+// IsRecent reports whether the claim was granted recently enough for a commit. It does no I/O, and is always true
+// except on a ColdFront mesh. There, the other nodes continue without a node that seems silent, and do not tell it. A
+// writer on another node can then hold the table too, although Verify succeeds.
+//
+// IsRecent is false if the wait took longer than Timing.AckAge, or once that time has passed since the grant. With the
+// default of 5s, a claim that is granted after a wait of 2s is recent for the next 5s. A claim that is granted after a
+// wait of 6s is never recent. AcquireOptions.KeepRecent allows longer waits and holds. Once IsRecent is false, it stays
+// false: release the claim, acquire it again and reload the table.
 //
 // A recent grant guards against a stall of this node, but does not prove that the other nodes have acknowledged the
 // claim. In a network partition, and for seconds after a node's restart, ColdFront grants the claim on both sides.
 // IsRecent cannot detect that, and only the catalog's compare-and-swap then protects the commit.
-//
-// It is false if the wait took longer than Timing.AckAge, or once that time has passed since the grant, but see
-// AcquireOptions.KeepRecent. It then stays false: release the claim, acquire it again and reload the table. It does no I/O.
 func (c *Claim) IsRecent() bool { return c.acks == nil || c.acks.remaining() >= 0 }
 
-// Contended reports whether another writer may be waiting for the claim. It returns false only on
-// evidence that nobody waits, and always in mode none. If the mode cannot tell, it returns true, along
-// with the error if there was one.
+// Contended reports whether another writer may be waiting for the claim, so that a holder with long work can release it
+// early. It returns false only on evidence that nobody waits, and always in mode none. If the mode cannot tell, it
+// returns true, along with the error if there was one.
 //
-// A writer counts while it is queued. Between two attempts with a try-lock or a short lock_timeout, it
-// is not queued and cannot be seen.
+// A writer counts while it is queued. Between two attempts with a try-lock or a short lock_timeout, it is not queued
+// and cannot be seen.
 //
-// Contended returns within three seconds, and is cheap enough to call several times a second. It uses a
-// connection of its own, so neither a failure nor the cancellation of ctx affects the claim.
+// Contended returns within three seconds, and is cheap enough to call several times a second. It uses a connection of
+// its own, so neither a failure nor the cancellation of ctx affects the claim.
 func (c *Claim) Contended(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, contentionTimeout)
 	defer cancel()
@@ -161,7 +170,8 @@ func (c *Claim) Key() Key { return c.key }
 // Mode returns the mode in which the claim was acquired.
 func (c *Claim) Mode() Mode { return c.mode }
 
-// Reference returns the string that is locked: Key.String, or ColdFront's reference in coldfront mode.
+// Reference returns the string that is locked. It is Key.String, except in coldfront mode, where it is ColdFront's name
+// for the table, such as "ice"."sales"."orders".
 func (c *Claim) Reference() string { return c.reference }
 
 // Ticket identifies this grant. It is the ticket number on a mesh, and otherwise the PID of the

@@ -29,29 +29,34 @@ func (s *claimSet) Close() error {
 	return errors.Join(errs...)
 }
 
+// untrack forgets a claim that has been released, so that Close does not release it again.
 func (s *claimSet) untrack(c *Claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.claims, c)
 }
 
-// grant describes a claim that was granted but is not yet confirmed.
+// grant describes the locks that a mode has just acquired for a table. claimSet.adopt confirms that they are still
+// held, and turns the grant into a Claim.
 type grant struct {
 	key       Key
 	mode      Mode
-	reference string
-	ticket    string
-	started   time.Time
-	lease     lease
-	contended []contentionCheck // one for each lock
-	acks      *ackClock         // nil except on a ColdFront mesh
-	expires   bool
-	term      time.Duration
-	// renewedAt is when the lease was last known to be valid, if that was before the grant.
+	reference string            // see Claim.Reference
+	ticket    string            // see Claim.Ticket
+	started   time.Time         // when Acquire was called
+	lease     lease             // checks and releases the locks
+	contended []contentionCheck // looks for waiting writers; one for each lock
+	acks      *ackClock         // decides Claim.IsRecent; nil except on a ColdFront mesh
+	expires   bool              // whether the claim is revoked if it is not renewed; false for file and none
+	term      time.Duration     // how long a successful check of the claim is valid
+	// renewedAt is when the locks were last known to be valid. The first check fails if that was a whole term ago. Zero
+	// means that they are valid as of the call to adopt.
 	renewedAt time.Time
 }
 
-// adopt confirms a grant, starts its keeper and returns the claim. After an error nothing is held.
+// adopt is the last stage of Acquire in every mode. It checks once that the granted locks are held, starts the
+// goroutine that renews them, and returns the Claim, which Close releases unless the caller does. The claim's context
+// is a child of ctx. After an error nothing is held.
 func (s *claimSet) adopt(ctx context.Context, cfg Config, g grant) (*Claim, error) {
 	now := cfg.Now()
 	workCtx, cancel := context.WithCancelCause(ctx)

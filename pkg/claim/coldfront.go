@@ -14,27 +14,31 @@ import (
 )
 
 const (
-	// coldFrontAcquireSQL waits for the claim. It is safe to interrupt: on a mesh the claim row may
-	// remain, but ColdFront removes it as soon as another writer needs the table.
+	// coldFrontAcquireSQL waits for ColdFront's claim on the table name $1, which lasts until the transaction ends. It
+	// is safe to interrupt: on a mesh the claim row may remain, but ColdFront removes it as soon as another writer
+	// needs the table.
 	coldFrontAcquireSQL = `SELECT coldfront._claim_iceberg_external($1::text)`
 
-	// coldFrontGrantTimeSQL publishes the grant time to waiters.
+	// coldFrontGrantTimeSQL sets application_name to the holder's name $1 and the current time, so that waiters can
+	// report how long the claim has been held.
 	coldFrontGrantTimeSQL = `SELECT set_config('application_name', $1::text || ' +' || extract(epoch FROM clock_timestamp())::bigint, true)`
 
-	// coldFrontTicketSQL returns this node's newest ticket for the table, which belongs to the holder
-	// of the node-local lock.
+	// coldFrontTicketSQL returns this node's newest ticket for the table $1, or 0 if there is none. That ticket belongs
+	// to the session that holds ColdFront's lock on this node, because writers take the lock before they draw a ticket.
 	coldFrontTicketSQL = `SELECT coalesce(max(ticket), 0) FROM coldfront.claims
  WHERE iceberg_table = $1::text AND snowflake.get_node(ticket) = current_setting('snowflake.node')::int`
 
-	// coldFrontHeldMeshSQL checks for the claim rows by their exact tickets.
+	// coldFrontHeldMeshSQL reports whether a claim on a mesh is still held: the session is still backend $2, and each
+	// of the tickets $1 still has its row in coldfront.claims.
 	coldFrontHeldMeshSQL = `SELECT pg_backend_pid()::bigint = $2::bigint
    AND (SELECT count(*) FROM coldfront.claims WHERE ticket = ANY ($1::bigint[])) = cardinality($1::bigint[])`
 
-	// coldFrontOtherTicketSQL reports whether any of the references $1 has a claim besides the tickets $2.
+	// coldFrontOtherTicketSQL reports whether another writer has asked for the table: whether any of the table's names
+	// $1 has a claim besides the holder's tickets $2.
 	coldFrontOtherTicketSQL = `SELECT EXISTS (SELECT FROM coldfront.claims WHERE iceberg_table = ANY ($1::text[]) AND ticket <> ALL ($2::bigint[]))`
 
-	// coldFrontSameSessionSQL is the fallback for roles that cannot read the claims. It checks that
-	// this is still the session that acquired the claim.
+	// coldFrontSameSessionSQL checks a claim on a mesh for roles that cannot read coldfront.claims. It reports only
+	// whether the session is still backend $1, which acquired the claim.
 	coldFrontSameSessionSQL = `SELECT pg_backend_pid()::bigint = $1::bigint`
 )
 
@@ -49,10 +53,11 @@ const (
 type coldFrontClaimer struct {
 	claimSet
 	server *pgServer
-	onMesh bool // when it was opened
+	onMesh bool // whether the server was a node of a mesh at the time of Open
 }
 
-// openColdFront checks the server, the grants and the mesh settings.
+// openColdFront returns the Claimer for ModeColdFront. It first checks the server, the role's privileges and the mesh
+// settings, and returns a *SetupError if an operator must correct them.
 func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 	server, err := newServer(cfg)
 	if err != nil {
@@ -78,7 +83,8 @@ func openColdFront(ctx context.Context, cfg Config) (Claimer, error) {
 	return &coldFrontClaimer{server: server, onMesh: mesh.enabled}, nil
 }
 
-// checkColdFront inspects a session and fails if its claims would not exclude all other writers.
+// checkColdFront returns what a session can see of the server and of ColdFront's mesh settings. It returns a
+// *SetupError if the session cannot acquire ColdFront claims, or if its claims would not exclude all other writers.
 func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverInfo, coldFrontMesh, error) {
 	info, err := s.inspect(ctx, conn)
 	if err != nil {
@@ -114,7 +120,8 @@ func (s *pgServer) checkColdFrontGrants(info serverInfo) error {
 // coldFrontUsage is the privilege that every use of ColdFront's tables and functions requires.
 const coldFrontUsage = "USAGE ON SCHEMA coldfront"
 
-// grantSQL returns the statements that grant privileges to the connection's role.
+// grantSQL returns the GRANT statements that would give the privileges to the connection's role, as advice for an
+// error.
 func (s *pgServer) grantSQL(privileges ...string) string {
 	var statements []string
 	for _, privilege := range privileges {
@@ -128,8 +135,8 @@ func isPermissionDenied(err error) bool {
 	return ok && pgErr.Code == insufficientPrivilege
 }
 
-// queryError describes a failed query. If permission was denied, it returns a *SetupError that names
-// the privileges that the query requires.
+// queryError wraps the error of a query with the server's address and with action, such as "read coldfront.claims". If
+// permission was denied, it returns a *SetupError whose advice is to grant the given privileges.
 func (s *pgServer) queryError(err error, action string, privileges ...string) error {
 	if isPermissionDenied(err) {
 		return &SetupError{What: "the role may not " + action, Where: s.address, Advice: s.grantSQL(privileges...), Err: err}
@@ -144,8 +151,11 @@ func (c *coldFrontClaimer) Close() error {
 	return c.claimSet.Close()
 }
 
+// Acquire implements [Claimer.Acquire]. It opens a connection, and waits for ColdFront's claim in a transaction that
+// stays open until the claim is released.
 func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (_ *Claim, err error) {
-	// The pings start before the wait, because a peer can skip this node between its ack and the grant.
+	// Start measuring recency, and start the pings, before the wait. A peer can acknowledge the request and then skip
+	// this node before the claim is granted.
 	acks := newAckClock(c.server.cfg)
 	if opts.KeepRecent && c.onMesh {
 		acks.startPings(ctx, func(ctx context.Context) error { return c.ping(ctx, key) })
@@ -156,6 +166,7 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 		}
 	}()
 
+	// Connect. After a failover, let the claims that the former primary granted expire first.
 	started := c.server.cfg.Now()
 	conn, err := c.server.connect(ctx)
 	if err != nil {
@@ -166,6 +177,7 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 		return nil, acquireError(ctx, key, err)
 	}
 
+	// Wait for the claim on each of ColdFront's names for the table.
 	held, err := c.enter(ctx, conn, key, waitOptions{AcquireOptions: opts, started: started})
 	if len(held.refs) > 0 && errors.Is(err, context.DeadlineExceeded) { // The claim was granted but may have expired.
 		err = &LostError{Key: key, Reason: err.Error()}
@@ -176,6 +188,8 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 		return nil, acquireError(ctx, key, err)
 	}
 
+	// Hand the open transaction to the keeper. The term leaves room for the grace period within the server's idle
+	// timeout. Recency matters only on a mesh, where other nodes can skip this node.
 	g := grant{
 		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
@@ -190,17 +204,17 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 	return c.adopt(ctx, c.server.cfg, g)
 }
 
-// coldFrontClaim identifies a claim that was requested from ColdFront.
+// coldFrontClaim records what ColdFront has granted to one session, so that the claim can be checked later.
 type coldFrontClaim struct {
-	// refs lists the references that were granted. A table usually has one.
+	// refs lists ColdFront's names for the table on which the claim has been granted. A table usually has one.
 	refs   []string
-	pid    int64
+	pid    int64 // of the backend that holds the claim
 	onMesh bool
 	// tickets holds the ticket of each reference, if this is a mesh and the role may read them.
 	tickets []int64
 }
 
-// id returns the first ticket, or the backend PID if there is no ticket.
+// id returns the value of Claim.Ticket: the first ticket, or the backend PID if there is no ticket.
 func (c coldFrontClaim) id() string {
 	if len(c.tickets) > 0 {
 		return strconv.FormatInt(c.tickets[0], 10)
@@ -208,8 +222,9 @@ func (c coldFrontClaim) id() string {
 	return strconv.FormatInt(c.pid, 10)
 }
 
-// lease returns the claim's lease. Its COMMIT writes nothing: it only ends the transaction, which
-// makes ColdFront release the claim.
+// lease returns the means to check and release the claim that conn holds. The check is the strongest that the role's
+// privileges allow. The release is a COMMIT that writes nothing: it only ends the transaction, which makes ColdFront
+// release the claim.
 func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 	l := &pgLease{server: server, conn: conn, inTransaction: true, releaseSQL: "COMMIT"}
 	switch {
@@ -226,7 +241,9 @@ func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 	return l
 }
 
-// contentionCheck looks for waiters in the node-local queue of each reference, and in the mesh's claims.
+// contentionCheck returns the function with which Claim.Contended looks for writers that wait for this claim. The
+// function reads this node's lock queue and, on a mesh, the claims of the other nodes. It always reports true if the
+// role may not read those claims.
 func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
 	if c.onMesh && len(c.tickets) == 0 { // The role cannot see the waiters on other nodes.
 		return func(context.Context) (bool, error) { return true, nil }
@@ -245,7 +262,9 @@ func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
 	})
 }
 
-// enter opens the transaction, waits for the claim in it, and reads the tickets.
+// enter opens a transaction on conn and waits in it until ColdFront has granted the claim on each of its names for the
+// table. After an error, the result lists the names that were granted so far, and the caller must roll back to release
+// them.
 func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (coldFrontClaim, error) {
 	s := c.server
 	var held coldFrontClaim
@@ -267,7 +286,8 @@ SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL client_connection_
 	held.pid = info.pid
 	held.onMesh = m.enabled
 
-	// Read the registry again after each wait, because the previous holder may have registered the table.
+	// Claim one name at a time. Read coldfront.tiered_views again after each wait, because the previous holder may have
+	// registered the table.
 	for {
 		refs, err := s.coldFrontReferences(ctx, conn, key)
 		if err != nil {
@@ -287,7 +307,9 @@ SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL client_connection_
 	return c.recordGrant(ctx, conn, m, held)
 }
 
-// wait blocks until ColdFront grants the claim on one reference.
+// wait blocks until ColdFront grants the claim on ref, one of its names for the table. w supplies the connection and
+// the timeout, and held identifies the waiting session in progress reports. wait returns a *HeldError if the timeout
+// expires.
 func (c *coldFrontClaimer) wait(ctx context.Context, w *pgWait, held coldFrontClaim, ref string) error {
 	w.block = func(ctx context.Context) error {
 		_, err := w.conn.Exec(ctx, coldFrontAcquireSQL, ref)
@@ -304,7 +326,8 @@ func (c *coldFrontClaimer) wait(ctx context.Context, w *pgWait, held coldFrontCl
 	return err
 }
 
-// recordGrant publishes the grant time and reads the tickets of a newly granted claim.
+// recordGrant completes a newly granted claim. It writes the grant time to application_name, where waiters can read it.
+// It returns held with the tickets added, if this is a mesh and the role may read them.
 func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m coldFrontMesh, held coldFrontClaim) (coldFrontClaim, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.Timing.Verify)
 	defer cancel()
@@ -327,8 +350,8 @@ func (c *coldFrontClaimer) recordGrant(ctx context.Context, conn *pgx.Conn, m co
 	return held, nil
 }
 
-// classifyColdFront returns a *SetupError if ColdFront's function lacks a permission or rejects the
-// server's settings.
+// classifyColdFront converts an error of ColdFront's claim function into a *SetupError if the function lacks a
+// permission or rejects the server's settings. It returns other errors unchanged.
 func (s *pgServer) classifyColdFront(err error) error {
 	pgErr, ok := errors.AsType[*pgconn.PgError](err)
 	switch {

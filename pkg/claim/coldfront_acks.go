@@ -7,44 +7,65 @@ import (
 )
 
 const (
-	// pingSuffix turns a table's name into a name that no writer claims.
+	// pingSuffix is appended to a table's name to form a name that no writer uses. A ping claims that name to test
+	// whether the mesh still grants claims.
 	pingSuffix = " (compactor ping)"
-	// pingsPerAckAge is how often the peers are pinged within Timing.AckAge.
+	// pingsPerAckAge is the most pings (test claims on an unused name) that are sent within Timing.AckAge. With the
+	// default of 5s, the pause between two pings is 1.25s.
 	pingsPerAckAge = 4
 )
 
-// ackClock tells whether ColdFront has granted claims on a mesh without a long pause since a claim was requested.
+// ackClock decides whether a claim on a ColdFront mesh is recent enough for a commit; see Claim.IsRecent. It is safe
+// for concurrent use.
 //
-// A peer skips a node that has not applied its changes for a while, and the skipped node cannot see that. While the
-// nodes are connected, each grant shows that this node was applying the peers' changes, because their acks arrive in
-// the same way. No peer has then skipped it as long as the request and the grants follow each other closely.
+// ColdFront grants a claim once the other nodes, the peers, have acknowledged (acked) it. But a peer skips a node that
+// has not applied its changes for 10 to 15 seconds: it grants claims without that node, which cannot see that. Acks
+// arrive in the same way as other changes. So while the nodes are connected, each grant shows that this node was
+// applying the peers' changes. No peer has then skipped this node, as long as the request and the grants follow each
+// other closely.
+//
+// The clock starts at the request. A grant restarts it, but only if the clock has run for at most maxAge. The claim is
+// recent until the clock exceeds maxAge. For example, with the default of 5s and a request at 0s:
+//
+//   - The claim is granted at 2s. It is recent until 7s.
+//   - A peer acks at once, but this node stalls before it applies the ack. The peer skips this node by 15s, and a
+//     writer on the peer takes the table. The stall ends at 20s, the old ack is applied, and ColdFront grants the claim
+//     here too. That grant is late and does not restart the clock, so the claim is never recent.
+//   - With AcquireOptions.KeepRecent, test claims on an unused name (pings) are granted at about 1.25s, 2.5s, 3.75s and
+//     so on. Each restarts the clock, so the claim is recent even if the table itself is granted only at 60s. If this
+//     node instead stalls at 4s, the claim is recent until 8.75s. No peer skips this node before 14s, which leaves more
+//     than 5s for a commit that has just been sent.
 //
 // The clock sees only grants, not acks. In a network partition, and for seconds after a node's restart, ColdFront
 // grants a claim without the acks of the peers that it cannot reach. The clock cannot detect that.
 type ackClock struct {
 	now    func() time.Time
-	maxAge time.Duration
+	maxAge time.Duration // Timing.AckAge
 
 	mu      sync.Mutex
-	ackedAt time.Time // of the request, or of the last grant that came in time
+	ackedAt time.Time // when the claim was requested, or when the last timely grant arrived
 
-	cancel context.CancelFunc // nil without pings
+	cancel context.CancelFunc // stops the pings; nil if they were never started
 	pinger sync.WaitGroup
 }
 
+// newAckClock returns a clock that measures a claim's recency from now. Call it before the claim is requested, because
+// the wait counts too.
 func newAckClock(cfg Config) *ackClock {
 	return &ackClock{now: cfg.Now, maxAge: cfg.Timing.AckAge, ackedAt: cfg.Now()}
 }
 
-// remaining returns how much longer the last grant counts as recent. Once it is negative, it stays negative.
+// remaining returns how much longer the claim counts as recent enough for a commit. A negative result means that the
+// claim is too old. The result then stays negative, whatever is granted later.
 func (a *ackClock) remaining() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.maxAge - a.now().Sub(a.ackedAt)
 }
 
-// recordGrant notes that ColdFront has granted a claim. A late grant changes nothing: a peer may have sent its ack
-// long ago, and have skipped this node since.
+// recordGrant notes that ColdFront has just granted the claim or a test claim, which keeps the claim recent for another
+// maxAge. It ignores a grant that comes more than maxAge after the request or the previous grant. A peer may have
+// acknowledged such a claim long ago, and have continued without this node since.
 func (a *ackClock) recordGrant() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -53,7 +74,9 @@ func (a *ackClock) recordGrant() {
 	}
 }
 
-// startPings calls ping periodically, until stop is called or the last grant is too old. ping returns nil after a grant.
+// startPings keeps the claim recent by calling ping periodically in the background. ping must request a test claim, and
+// return nil if ColdFront has granted it. The calls end when stop is called, ctx is done, or the claim is no longer
+// recent.
 func (a *ackClock) startPings(ctx context.Context, ping func(context.Context) error) {
 	ctx, a.cancel = context.WithCancel(ctx)
 	a.pinger.Go(func() {
@@ -73,7 +96,8 @@ func (a *ackClock) startPings(ctx context.Context, ping func(context.Context) er
 	})
 }
 
-// stop ends the pings and waits for the last one. It is idempotent.
+// stop ends the background test claims that startPings began, if any, and waits for the last to return. It is
+// idempotent.
 func (a *ackClock) stop() {
 	if a.cancel != nil {
 		a.cancel()
@@ -81,8 +105,9 @@ func (a *ackClock) stop() {
 	a.pinger.Wait()
 }
 
-// ping asks for a new grant without giving up a table. ColdFront has no call for that, so it claims and
-// releases an unused name.
+// ping tests whether the mesh still grants claims to this node, and returns nil if it does. ColdFront has no call for
+// that, so ping claims and releases an unused name that it derives from key. The claim on the table itself is
+// unaffected.
 func (c *coldFrontClaimer) ping(ctx context.Context, key Key) error {
 	key.Table += pingSuffix
 	held, err := c.Acquire(ctx, key, AcquireOptions{})

@@ -10,7 +10,8 @@ import (
 
 // coldFrontMesh describes a session's ColdFront mesh settings and privileges.
 type coldFrontMesh struct {
-	// enabled is true if the session has both settings that ColdFront needs for a mesh-wide claim.
+	// enabled is true if claims cover the whole mesh. ColdFront requires the settings snowflake.node and
+	// coldfront.loopback_dsn for that.
 	enabled bool
 	// hasSpock is true if spock.node exists, and canListNodes if the role may read it.
 	hasSpock, canListNodes bool
@@ -20,10 +21,12 @@ type coldFrontMesh struct {
 	beta bool
 }
 
-// coldFrontBetaSQL detects a beta by the function with which its writers removed abandoned claims.
+// coldFrontBetaSQL is a SQL expression that is true if the installed ColdFront is a beta. It looks for the function
+// with which the writers of a beta removed abandoned claims.
 const coldFrontBetaSQL = `EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = p.pronamespace
                 WHERE n.nspname = 'coldfront' AND p.proname = '_release_iceberg_lock')`
 
+// meshSQL returns the fields of coldFrontMesh, in the order of their declaration.
 const meshSQL = `
 SELECT coldfront._bakery_armed() IS TRUE,
        EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -39,8 +42,9 @@ SELECT coldfront._bakery_armed() IS TRUE,
                   AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')),
        ` + coldFrontBetaSQL
 
-// inspectMesh reads the session's mesh settings. It fails if a Spock node lacks a setting. ColdFront
-// would then reject every claim, and a beta would silently lock only this node.
+// inspectMesh reads whether the session's ColdFront claims cover a mesh, and what the role may see of that mesh. It
+// returns a *SetupError if the server is a node of Spock, the replication extension, but lacks ColdFront's mesh
+// settings. ColdFront would then reject every claim, and a beta would silently lock only this node.
 func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMesh, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
@@ -67,7 +71,9 @@ func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMe
 	return m, nil
 }
 
-// observeWait reads the node-local queue and, if the role may, the claims of the other nodes.
+// observeWait finds out whom the session held.pid is waiting for in its request for the table ref, for progress reports
+// and timeout errors. It queries over sideConn, because the waiting connection is blocked. It reads this node's lock
+// queue and, once the session is past that queue, the claims of the other nodes if the role may read them.
 func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, held coldFrontClaim, ref string) (waitState, error) {
 	state, holder, err := c.server.observeLock(ctx, sideConn, coldFrontLockKey, ref, held.pid)
 	if err != nil || holder != held.pid {
@@ -95,7 +101,8 @@ func (c *coldFrontClaimer) observeWait(ctx context.Context, sideConn *pgx.Conn, 
 }
 
 const (
-	// meshHolderSQL returns the oldest claim of another node.
+	// meshHolderSQL returns the node and the ticket of the oldest claim that another node has on the table $1. $2 is
+	// the caller's own ticket.
 	meshHolderSQL = `SELECT snowflake.get_node(ticket), ticket FROM coldfront.claims
  WHERE iceberg_table = $1::text AND ticket <> $2::bigint
    AND snowflake.get_node(ticket) <> current_setting('snowflake.node')::int
@@ -107,8 +114,9 @@ const (
    AND NOT EXISTS (SELECT FROM coldfront.claim_acks a WHERE a.ticket = $1::bigint AND a.ack_from_name = n.node_name)`
 )
 
-// describeAcks names the nodes that have not acknowledged a ticket. If the role may not read the acks, the detail is
-// empty and isComplete is false.
+// describeAcks reports whether every other node of a ColdFront mesh has acknowledged a ticket. If not, detail names the
+// missing nodes for display, as in "no ack yet from n2". If the role may not read the acks, detail is empty and
+// isComplete is false.
 func describeAcks(ctx context.Context, conn *pgx.Conn, ticket int64) (detail string, isComplete bool, _ error) {
 	var missing string
 	err := conn.QueryRow(ctx, meshMissingAcksSQL, ticket).Scan(&missing)

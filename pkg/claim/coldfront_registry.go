@@ -12,8 +12,8 @@ import (
 // referencePart matches one quoted or unquoted part of a reference such as ice.public."Events".
 var referencePart = regexp.MustCompile(`"(?:[^"]|"")*"|[^".]+`)
 
-// parseReference returns the table that a ColdFront reference names. It drops the catalog alias. The
-// result is false if the reference has fewer than three parts.
+// parseReference converts ColdFront's name for a table, such as ice.public."Events", into a Key with a namespace and a
+// table name. It drops the first part, which is the catalog alias. It returns false if ref has fewer than three parts.
 func parseReference(ref string) (Key, bool) {
 	parts := referencePart.FindAllString(ref, -1)
 	if len(parts) < 3 {
@@ -27,7 +27,8 @@ func parseReference(ref string) (Key, bool) {
 	return Key{Namespace: parts[1 : len(parts)-1], Table: parts[len(parts)-1]}, true
 }
 
-// namesTable reports whether a reference names the table of key, ignoring quotes and case.
+// namesTable reports whether ref, a ColdFront table name such as ice.public."Events", refers to the table of key. It
+// ignores quotes, case and the catalog alias.
 func namesTable(ref string, key Key) bool {
 	named, ok := parseReference(ref)
 	sameNamespace := strings.EqualFold(strings.Join(named.Namespace, "."), strings.Join(key.Namespace, "."))
@@ -54,7 +55,8 @@ func (s *pgServer) coldFrontReferences(ctx context.Context, conn *pgx.Conn, key 
 	return slices.Compact(refs), nil
 }
 
-// registeredReferences returns the references of all tables that ColdFront has registered.
+// registeredReferences returns the names of all Iceberg tables in coldfront.tiered_views, spelled as ColdFront locks
+// them, such as "ice"."sales"."orders".
 func (s *pgServer) registeredReferences(ctx context.Context, conn *pgx.Conn) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
@@ -67,7 +69,8 @@ func (s *pgServer) registeredReferences(ctx context.Context, conn *pgx.Conn) ([]
 	return refs, nil
 }
 
-// coldFrontWritableSQL reads is_writable of the registry row v through JSON, because betas do not have that column.
+// coldFrontWritableSQL is a SQL condition that is true unless v, a row of coldfront.tiered_views, is marked read-only.
+// It reads is_writable through JSON, because betas do not have that column.
 const coldFrontWritableSQL = `(to_jsonb(v) ->> 'is_writable' IS DISTINCT FROM 'false')`
 
 // ReadOnlyTables is the set of tables that ColdFront has adopted read-only. Other systems write them, and do
@@ -79,8 +82,9 @@ func (t ReadOnlyTables) Contains(key Key) bool {
 	return slices.ContainsFunc(t.refs, func(ref string) bool { return namesTable(ref, key) })
 }
 
-// FindReadOnlyTables reads ColdFront's registry through c, a result of [Open]. The set is empty in other modes
-// than [ModeColdFront]. It acquires no claim, and its errors are those of [ReadColdFrontSettings].
+// FindReadOnlyTables returns the tables that coldfront.tiered_views marks as read-only. The claim does not exclude the
+// writers of those tables. It connects to the server of c, which must be a result of [Open]. The set is empty unless c
+// uses [ModeColdFront]. It acquires no claim, and its errors are those of [ReadColdFrontSettings].
 func FindReadOnlyTables(ctx context.Context, c Claimer) (tables ReadOnlyTables, err error) {
 	opened, _ := c.(validatingClaimer)
 	coldFront, ok := opened.Claimer.(*coldFrontClaimer)

@@ -25,7 +25,8 @@ type ColdFrontSettings struct {
 	StoreErr error
 }
 
-// ColdFrontStore is the row of coldfront.storage_secret. A null column is empty.
+// ColdFrontStore holds the address and the credentials of ColdFront's object store, as read from
+// coldfront.storage_secret. A null column yields the zero value.
 type ColdFrontStore struct {
 	// Type is s3 or azure.
 	Type string
@@ -40,21 +41,24 @@ type ColdFrontStore struct {
 }
 
 const (
+	// coldFrontSettingsSQL returns the catalog's endpoint, the warehouse, and whether ColdFront is a beta.
 	coldFrontSettingsSQL = `SELECT coalesce(current_setting('coldfront.lakekeeper_endpoint', true), ''),
        coalesce(current_setting('coldfront.warehouse', true), ''), ` + coldFrontBetaSQL
 
-	// coldFrontStoreSQL returns the row with ColdFront's default name, or else the only row.
+	// coldFrontStoreSQL returns the object store's settings from coldfront.storage_secret. It selects the row with
+	// ColdFront's default name, or else the only row.
 	coldFrontStoreSQL = `SELECT storage_type, vended IS TRUE, coalesce(endpoint, ''), coalesce(region, ''), coalesce(url_style, ''),
        use_ssl IS TRUE, coalesce(key_id, ''), coalesce(secret, ''), coalesce(connection_string, '')
   FROM coldfront.storage_secret WHERE name = 'cf_storage' OR (SELECT count(*) FROM coldfront.storage_secret) = 1`
 
+	// coldFrontViewSQL returns the name of the Iceberg table behind the writable view $1.$2, or an empty string.
 	coldFrontViewSQL = `SELECT coalesce(min(iceberg_table), '') FROM coldfront.tiered_views v
  WHERE schema_name = $1 AND relname = $2 AND ` + coldFrontWritableSQL
 )
 
-// ReadColdFrontSettings reads the catalog and the object store from a ColdFront server, which may be
-// a standby. It acquires no claim and leaves no connection open. It returns a *SetupError if an
-// operator must act. After any other error it is safe to retry.
+// ReadColdFrontSettings reads which catalog and object store a ColdFront server uses, so that a program needs no
+// configuration of its own for them. The server may be a standby. It acquires no claim and leaves no connection open.
+// It returns a *SetupError if an operator must act. After any other error it is safe to retry.
 func ReadColdFrontSettings(ctx context.Context, dsn string) (settings ColdFrontSettings, err error) {
 	s, err := newServer(Config{Mode: ModeColdFront, DSN: dsn}.withDefaults())
 	if err != nil {
@@ -79,6 +83,8 @@ func ReadColdFrontSettings(ctx context.Context, dsn string) (settings ColdFrontS
 	return settings, err
 }
 
+// readColdFrontStore reads the object store's settings from coldfront.storage_secret. It returns a *SetupError if the
+// row is missing, the role may not read it, or the type of store is unsupported.
 func (s *pgServer) readColdFrontStore(ctx context.Context, conn *pgx.Conn, info serverInfo) (ColdFrontStore, error) {
 	privileges := []string{coldFrontUsage, "SELECT ON coldfront.storage_secret"}
 	if info.canUseColdFront {

@@ -25,9 +25,11 @@ const (
 
 // Values of Config.Pooler.
 const (
-	// PoolerReject makes the advisory and bakery modes reject connections through a pooler.
+	// PoolerReject makes the advisory and bakery modes reject connections through a pooler such as PgBouncer. Their
+	// locks belong to one server session, which a pooler may switch between transactions.
 	PoolerReject = "reject"
-	// PoolerSession declares that the pooler keeps one server session per client session.
+	// PoolerSession allows connections through a pooler. It declares that the pooler keeps one server session per
+	// client session.
 	PoolerSession = "session"
 )
 
@@ -40,7 +42,8 @@ type Config struct {
 	DSN string
 	// Dir is the directory for lock files, on a local file system. It is required in file mode.
 	Dir string
-	// Pooler is PoolerReject (the default) or PoolerSession.
+	// Pooler specifies whether the DSN may lead to a connection pooler. It is PoolerReject (the default) or
+	// PoolerSession.
 	Pooler string
 	// Holder is the name shown to waiting writers. The default is "compactor@HOST PID". PostgreSQL
 	// modes truncate it to 51 bytes, to fit application_name together with the grant time.
@@ -49,9 +52,9 @@ type Config struct {
 	Logger zerolog.Logger
 	// DeadPeer is the policy for unresponsive nodes in bakery mode. The default is DeadPeerQuorum.
 	DeadPeer DeadPeer
-	// Window is the window that the mesh is expected to have in bakery mode; Open fails if it has
-	// another. Zero accepts any. The window is how long a peer must be silent before it may be
-	// skipped. The lease, and thus the time allowed for a commit, is half of it.
+	// Window is the window that the mesh is expected to have in bakery mode; Open fails if the mesh stores a different
+	// value. Zero accepts any value. The window is how long a node must be silent before the other nodes may continue
+	// without it. The lease, and thus the time allowed for a commit, is half of the window.
 	Window time.Duration
 	// Timing overrides timeouts and intervals. Zero fields use their defaults.
 	Timing Timing
@@ -65,7 +68,8 @@ type Timing struct {
 	// Lease is how long the server keeps the claim of an idle client; default 30s. It must be at
 	// least twice Probe. Bakery mode raises it to at least half of the window.
 	Lease time.Duration
-	// Probe is the interval between lease renewals; default 5s.
+	// Probe is the interval between the checks that renew a held claim; default 5s. Bakery mode ignores it, and uses a
+	// twentieth of the window, at most 500ms.
 	Probe time.Duration
 	// ConnectionCheck is how often the server checks that a waiter is still connected; default 5s.
 	ConnectionCheck time.Duration
@@ -75,16 +79,18 @@ type Timing struct {
 	Verify time.Duration
 	// Release bounds Claim.Release and the cleanup of a canceled wait; default 10s.
 	Release time.Duration
-	// Grace is how long work may continue after the claim is lost; default 0. Other writers stay
-	// blocked during that time, unless the session was terminated externally. The maximum is half
-	// of Lease, or half of the window in bakery mode.
+	// Grace is how long the holder has to stop its work after the claim is lost and its context is canceled; default 0.
+	// Other writers stay blocked during that time, unless the session was terminated externally. The maximum is half of
+	// Lease, or half of the window in bakery mode.
 	Grace time.Duration
 	// Monitor is how often a waiter looks up the current holder; default 1s.
 	Monitor time.Duration
-	// AckAge is how long a grant on a ColdFront mesh counts as recent; default 5s. It should be at most half of
-	// coldfront.peer_alive_window_ms, which leaves the other half for a commit. See Claim.IsRecent.
+	// AckAge is how long a grant on a ColdFront mesh counts as recent, and also the longest wait after which it still
+	// does; default 5s. It should be at most half of coldfront.peer_alive_window_ms, the silence after which ColdFront
+	// continues without a node. That leaves the other half for a commit. See Claim.IsRecent.
 	AckAge time.Duration
-	// FileCAS is the time that Verify allows for a commit in the file and none modes; default 60s.
+	// FileCAS is the time that Verify allows for a commit (a compare-and-swap) in the file and none modes, whose claims
+	// do not expire; default 60s.
 	FileCAS time.Duration
 }
 
@@ -120,7 +126,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// validate reports all violations at once, without any I/O.
+// validate returns a *SetupError that lists every invalid setting, or nil. It does no I/O, and expects that the
+// defaults have been applied.
 func (c Config) validate() error {
 	var problems []error
 	add := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }

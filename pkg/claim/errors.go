@@ -23,10 +23,11 @@ var (
 	errReleased = errors.New("claim was released")
 	// errNotHeld means that a check reached PostgreSQL and did not find the claim.
 	errNotHeld = errors.New("PostgreSQL reports that this session does not hold the claim")
-	// errOutOfContact means that a bakery claim still exists but is unsafe to use, because the
-	// peers may soon skip this node.
+	// errOutOfContact means that this node has not heard from a majority of the bakery's nodes for half a window. The
+	// claim still exists but is unsafe to use, because the other nodes may soon continue without this node.
 	errOutOfContact = errors.New("this node was out of contact with a majority")
-	// errPaused means that no check was sent for a whole lease.
+	// errPaused means that the claim may have expired unnoticed, as when the process was paused: no check was sent for
+	// a whole lease, or a statement of a bakery wait timed out.
 	errPaused = errors.New("this process was paused")
 )
 
@@ -113,7 +114,8 @@ func (e *SetupError) Error() string {
 // Unwrap returns the underlying error.
 func (e *SetupError) Unwrap() error { return e.Err }
 
-// GraceError is the cause of the *SetupError for a Timing.Grace that is too long.
+// GraceError reports that Timing.Grace is longer than a lost claim can keep other writers blocked. Open returns it
+// wrapped in a *SetupError.
 type GraceError struct {
 	// Max is the longest valid grace period.
 	Max time.Duration
@@ -132,8 +134,9 @@ func roundDuration(d time.Duration) time.Duration {
 	return d.Round(time.Millisecond)
 }
 
-// acquireError returns the error for a failed Acquire. If ctx caused the failure, it reports that
-// instead of the resulting network error.
+// acquireError turns err, the failure of a wait, into the error that Acquire returns. If ctx is done, it reports the
+// cancellation instead of the network error that resulted from it. A session that expired becomes a *LostError, and a
+// *SetupError is always returned unchanged.
 func acquireError(ctx context.Context, key Key, err error) error {
 	if _, ok := errors.AsType[*SetupError](err); ok {
 		return err
@@ -151,9 +154,9 @@ func acquireError(ctx context.Context, key Key, err error) error {
 	return classifyExpired(key, err)
 }
 
-// classifyExpired returns a *LostError if the session hit its idle timeout or the claim was not
-// confirmed in time. Both happen if the process is paused when its turn comes. It returns other
-// errors unchanged.
+// classifyExpired converts an error of Acquire into a *LostError if the session hit its idle timeout, or if the grant
+// was not confirmed in time. Both happen if the process is paused when its turn comes. It returns other errors, and
+// nil, unchanged.
 func classifyExpired(key Key, err error) error {
 	const idleSessionTimeout, idleInTransactionTimeout = "57P05", "25P03"
 

@@ -25,9 +25,12 @@ SELECT extract(epoch FROM clock_timestamp() -
  WHERE t.timeline > 1 AND pg_last_wal_replay_lsn() IS NOT NULL
    AND (w.started IS NOT NULL OR c.timeline_id < t.timeline OR c.redo_lsn - pg_last_wal_replay_lsn() < 65536)`
 
-// awaitFormerHolders waits until the server has been the primary for one lease. Locks do not
-// survive a failover, and a holder on an unresponsive former primary keeps working until its lease
-// ends. It returns a *HeldError if the timeout expires first. conn must not be in a transaction.
+// awaitFormerHolders delays Acquire after a failover, until the server has been the primary for one lease (one window
+// in bakery mode). Locks do not survive a failover, so the new primary would grant the claim at once. But a holder on
+// an unresponsive former primary keeps working until its lease ends.
+//
+// Without a recent failover, it returns after one query. It returns a *HeldError if the timeout expires first. conn
+// must not be in a transaction.
 func (s *pgServer) awaitFormerHolders(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) error {
 	const detail = "PostgreSQL was promoted recently; waiting for the claims on the former primary to expire"
 	for {
@@ -56,7 +59,9 @@ func (s *pgServer) awaitFormerHolders(ctx context.Context, conn *pgx.Conn, key K
 	}
 }
 
-// formerLeaseRemaining returns how long a claim that was granted before a promotion may remain in use.
+// formerLeaseRemaining returns how much longer a writer may still use a claim that the former primary granted before a
+// failover. With a lease of 30s, that is 18s on a server that was promoted 12s ago. The result is zero or negative if
+// there was no recent failover, or if the server rejects the query that would tell.
 func (s *pgServer) formerLeaseRemaining(ctx context.Context, conn *pgx.Conn) (time.Duration, error) {
 	lease := s.cfg.Timing.Lease
 	if s.cfg.Mode == ModeBakery {
@@ -82,7 +87,7 @@ func (s *pgServer) formerLeaseRemaining(ctx context.Context, conn *pgx.Conn) (ti
 		return lease - time.Duration(*age*float64(time.Second)), nil
 	}
 
-	// The promotion happened no later than this process first noticed it.
+	// The server was promoted, but does not show when. That happened no later than this process first noticed it.
 	now := s.cfg.Now()
 	s.promotionSeen.CompareAndSwap(nil, &now)
 	if seen := s.promotionSeen.Load(); seen != nil {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// minPollInterval and maxPollInterval bound the jittered delay between lock attempts.
+// minPollInterval and maxPollInterval bound the random delay between two attempts to lock a file.
 const minPollInterval, maxPollInterval = 10 * time.Millisecond, 30 * time.Millisecond
 
 // fileClaimer implements ModeFile with flock on a local file system.
@@ -31,8 +31,8 @@ type fileClaimer struct {
 	cfg Config
 }
 
-// openFile checks that the directory exists, is writable and is on a local file system, where flock
-// is reliable.
+// openFile returns the Claimer for ModeFile. It returns a *SetupError unless cfg.Dir exists, is writable and is on a
+// local file system, where flock is reliable.
 func openFile(_ context.Context, cfg Config) (Claimer, error) {
 	info, err := os.Stat(cfg.Dir)
 	if err != nil {
@@ -63,6 +63,8 @@ func (f *fileClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions)
 	return acquireLocks(f.cfg, key, opts, func(o lockOrder) (*Claim, error) { return f.attempt(ctx, o) })
 }
 
+// attempt locks the files of a claim in the order that o specifies, and returns the claim. It returns errSecondLockBusy
+// if the second file stays locked for longer than o.patience. After an error nothing is held.
 func (f *fileClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
 	first, err := f.lock(ctx, o.first, o.AcquireOptions, o.started)
 	if err != nil {
@@ -89,28 +91,34 @@ func (f *fileClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) 
 	return f.adopt(ctx, f.cfg, g)
 }
 
+// lock waits for the lock file of key, and returns it open and locked. Closing the file releases the lock. opts.Timeout
+// is counted from started.
 func (f *fileClaimer) lock(ctx context.Context, key Key, opts AcquireOptions, started time.Time) (*os.File, error) {
 	w := &fileWait{cfg: f.cfg, key: key, opts: opts, started: started}
 	lock, queue := f.paths(key)
 	return w.run(ctx, lock, queue)
 }
 
+// paths returns the two files of a key. The holder of the claim locks the first, and the next waiter the second.
 func (f *fileClaimer) paths(key Key) (lock, queue string) {
 	sum := sha256.Sum256([]byte(key.String()))
 	base := filepath.Join(f.cfg.Dir, hex.EncodeToString(sum[:]))
 	return base + ".lock", base + ".queue"
 }
 
+// fileWait is one writer's wait for the lock file of a key.
 type fileWait struct {
 	cfg        Config
 	key        Key
 	opts       AcquireOptions
-	started    time.Time
-	lastReport time.Time
-	path       string
+	started    time.Time // the timeout is counted from this time
+	lastReport time.Time // when OnWait was last called
+	path       string    // of the lock file, which names the current holder
 }
 
-// run locks the queue file, then the lock file, and then unlocks the queue file.
+// run waits for the lock file, writes this writer's name into it, and returns it open and locked. It holds the queue
+// file during the wait, so that a holder that releases and acquires again cannot overtake this writer. It returns a
+// *HeldError if the timeout expires.
 func (w *fileWait) run(ctx context.Context, lock, queue string) (*os.File, error) {
 	w.path = lock
 	q, err := w.pollLock(ctx, queue)
@@ -129,7 +137,8 @@ func (w *fileWait) run(ctx context.Context, lock, queue string) (*os.File, error
 	return l, nil
 }
 
-// pollLock tries to lock path until it succeeds, the timeout expires or ctx is done.
+// pollLock tries to lock path until it succeeds, and returns the open, locked file. It returns a *HeldError if the
+// timeout expires, and the cause if ctx is done.
 func (w *fileWait) pollLock(ctx context.Context, path string) (*os.File, error) {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
@@ -163,11 +172,11 @@ func (w *fileWait) pollLock(ctx context.Context, path string) (*os.File, error) 
 	}
 }
 
-// lockFileMode lets other users in the same group acquire claims.
+// lockFileMode is the permission of new lock files. It lets other users in the same group acquire claims.
 const lockFileMode = 0o660
 
-// tryLock locks path without blocking. It returns nil, nil if the lock is already held, or if the
-// file was replaced between opening and locking.
+// tryLock locks path exclusively without blocking, and returns the open file. It returns nil, nil if the caller should
+// try again: the lock is already held, or the file was replaced between opening and locking.
 func tryLock(path string) (*os.File, error) {
 	f, err := openLockFile(path)
 	if err != nil {
@@ -202,7 +211,8 @@ func openLockFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// flock takes a shared or exclusive lock without blocking.
+// flock locks f without blocking. kind is syscall.LOCK_SH or syscall.LOCK_EX. It returns syscall.EWOULDBLOCK if a
+// conflicting lock is held.
 func flock(f *os.File, kind int) error {
 	for {
 		err := syscall.Flock(int(f.Fd()), kind|syscall.LOCK_NB)
@@ -215,7 +225,8 @@ func flock(f *os.File, kind int) error {
 // errLockFileReplaced means that the path no longer refers to the locked file.
 var errLockFileReplaced = errors.New("the lock file was removed or replaced")
 
-// checkSameFile verifies that path still refers to f. A lock on an unlinked file excludes no one.
+// checkSameFile returns errLockFileReplaced unless path still refers to the open file f. A lock on a removed file
+// excludes no one, because the next writer creates a new file.
 func checkSameFile(f *os.File, path string) error {
 	opened, err := f.Stat()
 	if err != nil {
@@ -234,6 +245,7 @@ type holderRecord struct {
 	Since  time.Time `json:"since"`
 }
 
+// age returns how long the holder has held the lock, or zero if that is unknown.
 func (h holderRecord) age(now time.Time) time.Duration {
 	if h.Since.IsZero() {
 		return 0
@@ -241,7 +253,8 @@ func (h holderRecord) age(now time.Time) time.Duration {
 	return max(now.Sub(h.Since), 0)
 }
 
-// writeHolder replaces the content of a file that was just opened.
+// writeHolder replaces the content of a lock file with h, so that waiters can name the holder. It does not seek, so f
+// must have just been opened.
 func writeHolder(f *os.File, h holderRecord) error {
 	if err := f.Truncate(0); err != nil {
 		return err //nolint:wrapcheck // An *os.PathError names the file.
@@ -272,8 +285,8 @@ func readHolder(path string) holderRecord {
 // fileLease holds the locked files of a claim.
 type fileLease []*os.File
 
-// check verifies that the locked files are still the files that other writers would lock. A paused
-// process keeps its flock, so this lease never expires.
+// check verifies that the locked files are still the files that other writers would lock. Nothing needs renewing,
+// because even a paused process keeps its flock.
 func (l fileLease) check(context.Context) error {
 	for _, file := range l {
 		if err := checkSameFile(file, file.Name()); err != nil {

@@ -9,40 +9,61 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// lease is the mode-specific part of a held claim. Only the keeper calls it, one method at a time.
+// lease is the mode-specific part of a held claim: the PostgreSQL session or the locked files. Only the keeper, the
+// goroutine that maintains the claim, calls it, one method at a time.
 type lease interface {
-	// check returns nil if the authority confirms the claim. Any error, including cancellation,
-	// ends the lease. errOutOfContact means that the claim still blocks other writers but is unsafe
-	// to use; only release may follow it.
+	// check returns nil if PostgreSQL or the lock file confirms that the claim is still held. After any error,
+	// including cancellation, the claim counts as lost. errOutOfContact means that the claim still blocks other writers
+	// but is unsafe to use; only release may follow it.
 	check(ctx context.Context) error
-	// idle blocks until ctx is done and returns nil. It returns an error early if it detects a loss.
+	// idle watches the claim between two checks. It blocks until ctx is done and returns nil. It returns an error early
+	// if it detects a loss, such as a closed connection.
 	idle(ctx context.Context) error
 	// release releases the claim. It frees local resources even if it fails.
 	release(ctx context.Context) error
-	// abandon frees the local resources of a lost claim without contacting the authority.
+	// abandon closes the connection or the files of a lost claim, without sending a request to PostgreSQL.
 	abandon()
 }
 
+// keeperConfig holds the settings of the keeper, the goroutine that maintains one held claim.
 type keeperConfig struct {
 	key    Key
 	timing Timing
 	now    func() time.Time
 	log    zerolog.Logger
-	// term is how long a successful check is valid.
+	// term is how long the claim may be used after a successful check, measured from when the check was sent.
 	term time.Duration
-	// expires is true if the authority revokes the claim of a client that is idle for a term.
+	// expires is true if the claim can be revoked once it has not been renewed for a term, as in the PostgreSQL modes.
+	// It is false in the file and none modes.
 	expires bool
-	// onLost is called once when the claim is lost.
+	// onLost is called once, with a *LostError, when the claim is lost. It cancels the claim's context.
 	onLost func(error)
 }
 
-// keeper maintains a held claim. A single goroutine renews, verifies and releases the lease, so the
-// connection is never used concurrently.
+// keeper maintains a held claim: it renews the claim periodically, serves Claim.Verify and Claim.Release, and cancels
+// the claim's context if the claim is lost. A single goroutine does all of that, so the connection is never used
+// concurrently.
+//
+// The keeper must give up a claim before the server can grant it to another writer. For example, take advisory mode
+// with the defaults: a term of 30s, a probe 5s after each check, and no grace period.
+//
+//	0s     A probe succeeds. The claim is valid until 30s.
+//	2s     Verify succeeds. The claim is valid until 32s, which is also the deadline for the commit.
+//	3s     The network starts to drop all packets.
+//	7s     The next probe is sent. Its timeout is the remaining 25s minus 5% of the term, or 23.5s.
+//	30.5s  The probe times out. The claim is lost, and its context is canceled. The connection stays
+//	       open, because the commit may still be in flight.
+//	32s    The deadline passes, and the keeper closes the connection.
+//	later  The server terminates the session, 30s after it responded to the check that was sent at 2s.
+//	       Only now can another writer acquire the claim.
+//
+// If the process is instead paused from 3s to 40s, the last check is 38s old when it resumes. That exceeds the term, so
+// the claim is lost without a further query.
 type keeper struct {
 	keeperConfig
 	lease    lease
-	requests chan request
-	finished chan struct{}
+	requests chan request  // calls of Verify and Release, for the loop to serve
+	finished chan struct{} // closed when the loop has exited
 	// stop interrupts the loop.
 	stop context.CancelFunc
 
@@ -50,7 +71,8 @@ type keeper struct {
 
 	// renewedAt is when the last successful check was sent.
 	renewedAt time.Time
-	// commitDeadline is the latest deadline that verify has returned.
+	// commitDeadline is the latest deadline that Claim.Verify has returned, or zero. A commit may be in flight until
+	// then.
 	commitDeadline time.Time
 	// pending receives the result of the check in progress. It is nil if there is none.
 	pending chan reply
@@ -58,18 +80,22 @@ type keeper struct {
 	failure error
 }
 
-// request asks the loop to verify, or to release.
+// request is a call of Claim.Verify or Claim.Release that is passed to the keeper's goroutine.
 type request struct {
-	release bool
-	reply   chan reply
+	release bool       // false for Verify
+	reply   chan reply // buffered, so that the keeper never waits for a caller that has given up
 }
 
+// reply is the result of checking or releasing a claim. Only a successful Verify sets deadline, the time by which a
+// commit must finish.
 type reply struct {
 	deadline time.Time
 	err      error
 }
 
-// startKeeper checks a new lease and starts the loop. If the check fails, it abandons the lease.
+// startKeeper confirms that a newly granted claim is held, and starts the goroutine that renews it. renewedAt is when
+// the claim was last known to be valid. If the confirmation fails, startKeeper closes the lease's connection or files
+// and returns the error. Canceling ctx does not stop the keeper.
 func startKeeper(ctx context.Context, cfg keeperConfig, l lease, renewedAt time.Time) (*keeper, error) {
 	// The claim outlives the caller's context, so that cleanup can run under it.
 	base, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -88,7 +114,8 @@ func startKeeper(ctx context.Context, cfg keeperConfig, l lease, renewedAt time.
 	return k, nil
 }
 
-// loop serves requests and probes until the claim is released or lost.
+// loop is the keeper's goroutine. It checks the claim periodically and for each call of Verify, until the claim is
+// released or lost. base is canceled only by keeper.stop.
 func (k *keeper) loop(base context.Context) {
 	defer close(k.finished)
 	defer k.stop()
@@ -121,8 +148,8 @@ func (k *keeper) loop(base context.Context) {
 	}
 }
 
-// idle waits for a request and returns it. It returns nil when the next probe is due, and an error
-// if the claim is lost.
+// idle waits between two checks of the claim. It returns the next call of Verify or Release, or nil once Timing.Probe
+// has passed and a periodic check is due. It returns an error if the claim is lost during the wait.
 func (k *keeper) idle(base context.Context) (*request, error) {
 	ctx, stop := context.WithTimeout(base, k.timing.Probe)
 	defer stop()
@@ -144,13 +171,17 @@ func (k *keeper) idle(base context.Context) (*request, error) {
 	}
 }
 
-// errNoResponse means that a check timed out, because of the network or a process pause.
+// errNoResponse means that a query about a claim timed out, because of the network or a process pause.
 var errNoResponse = errors.New("no response")
 
-// renew checks the claim and returns the end of the new term. The term starts before the check is
-// sent, so it always ends before the authority's own timer, whatever the network latency.
+// renew checks that the claim is still held, waiting at most limit, and returns the time until which the claim is now
+// valid. Any error means that the claim is lost.
+//
+// The new term starts before the check is sent. It therefore always ends before the server's own idle timeout, whatever
+// the network latency.
 func (k *keeper) renew(base context.Context, limit time.Duration) (time.Time, error) {
 	sent := k.now()
+	// After a whole term without a check, another writer may have held the table, whatever a query returns now.
 	if k.expires {
 		gap := sent.Sub(k.renewedAt)
 		if gap >= k.term {
@@ -173,15 +204,18 @@ func (k *keeper) renew(base context.Context, limit time.Duration) (time.Time, er
 	return sent.Add(k.term), nil
 }
 
-// startCheck starts a background check that only base can cancel. Canceling a query closes its
-// connection, which would free the table while a commit may be in flight.
+// startCheck starts checking the claim in the background; k.pending receives the result. The check has no timeout, and
+// only base can cancel it. Canceling a query closes its connection, which would free the table while a commit may be in
+// flight.
 func (k *keeper) startCheck(base context.Context) {
 	result := make(chan reply, 1)
 	go func() { result <- reply{err: k.lease.check(base)} }()
 	k.pending = result
 }
 
-// runCheck checks the claim and waits for the result until ctx is done.
+// runCheck checks the claim once, and returns nil if it is held. It gives up waiting when ctx is done. If the claim is
+// held by a PostgreSQL session, the query then keeps running under base, so that the session and its lock survive the
+// timeout.
 func (k *keeper) runCheck(ctx, base context.Context) error {
 	if !k.expires {
 		return k.lease.check(ctx)
@@ -197,8 +231,9 @@ func (k *keeper) runCheck(ctx, base context.Context) error {
 	}
 }
 
-// handleLoss records the loss, cancels the claim's context and frees the lease. If req is not nil,
-// it is the verify request that detected the loss.
+// handleLoss ends a claim that was lost because of err. It cancels the claim's context with a *LostError, and then
+// frees the lock. If the holder may still be committing or stopping, it first waits for that. req is the call of Verify
+// that detected the loss and receives the error, or nil.
 func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	// Stop the owner's work before doing anything that could admit another writer.
 	k.failure = &LostError{Key: k.key, Reason: err.Error()}
@@ -228,9 +263,10 @@ func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	k.retainLostClaim(base)
 }
 
-// retainLostClaim retains a lost claim until the grace period and the commit deadline have both passed.
-// Otherwise the next writer could load a snapshot that an in-flight commit is about to replace. A
-// release ends the wait early, because the owner releases only after its commit has returned.
+// retainLostClaim keeps the lock of a lost claim until the grace period and the commit deadline have both passed, and
+// then releases it. Otherwise the next writer could load a snapshot that an in-flight commit is about to replace. A
+// call of Release ends the wait early, because the holder releases only after its commit has returned. Calls of Verify
+// fail during the wait.
 func (k *keeper) retainLostClaim(base context.Context) {
 	due := time.NewTimer(max(k.commitDeadline.Sub(k.now()), k.timing.Grace))
 	defer due.Stop()
@@ -254,7 +290,8 @@ func (k *keeper) retainLostClaim(base context.Context) {
 	}
 }
 
-// abandon cancels any pending check and then abandons the lease.
+// abandon closes the claim's connection or files without a release statement. It first cancels a check that is still
+// running, and waits for it to return.
 func (k *keeper) abandon() {
 	k.stop()
 	if k.pending != nil {
@@ -263,8 +300,8 @@ func (k *keeper) abandon() {
 	k.lease.abandon()
 }
 
-// releaseLease releases the lease within Timing.Release. If a check is still pending, the
-// connection is busy, so it abandons the lease instead.
+// releaseLease releases the claim's locks within Timing.Release. If a check is still running, the connection is busy,
+// so releaseLease closes the connection instead and returns nil.
 func (k *keeper) releaseLease(base context.Context) error {
 	if k.pending != nil {
 		select {
@@ -281,11 +318,12 @@ func (k *keeper) releaseLease(base context.Context) error {
 	return k.lease.release(ctx)
 }
 
-// errKeeperStopped means that the loop exited without replying.
+// errKeeperStopped means that the keeper's goroutine exited without replying to a request, because the claim was
+// already released or lost.
 var errKeeperStopped = errors.New("keeper has exited")
 
-// send passes a request to the loop and returns the reply. It returns errKeeperStopped if the loop exits
-// first, and context.Cause(ctx) if ctx is done first.
+// send passes a call of Verify or Release to the keeper's goroutine and waits for the reply. It returns
+// errKeeperStopped if the goroutine exits first, and context.Cause(ctx) if ctx is done first.
 func (k *keeper) send(ctx context.Context, req request) (reply, error) {
 	requests := k.requests
 	for {
@@ -308,7 +346,8 @@ func (k *keeper) send(ctx context.Context, req request) (reply, error) {
 	}
 }
 
-// verify implements Claim.Verify.
+// verify implements [Claim.Verify]. It has the keeper's goroutine check the claim now, and returns the deadline for a
+// commit. It returns a *LostError if the claim is lost or released.
 func (k *keeper) verify(ctx context.Context) (time.Time, error) {
 	if ctx.Err() != nil {
 		return time.Time{}, fmt.Errorf("verify claim %s: %w", k.key, context.Cause(ctx))
@@ -326,8 +365,9 @@ func (k *keeper) verify(ctx context.Context) (time.Time, error) {
 	return time.Time{}, &LostError{Key: k.key, Reason: "it was released"}
 }
 
-// release asks the loop to release the claim. If the loop is stuck in a check for longer than
-// Timing.Release, release closes the connection.
+// release has the keeper's goroutine release the claim, and waits for that goroutine to exit, even if ctx is done. It
+// returns nil if the goroutine has exited already. If the goroutine is stuck in a check for longer than Timing.Release,
+// release closes the connection and returns an error.
 func (k *keeper) release(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.timing.Release)
 	defer cancel()

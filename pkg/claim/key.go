@@ -11,11 +11,12 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// DefaultCatalogAlias is the name under which ColdFront attaches the Iceberg catalog and therefore
-// the first part of every reference it locks.
+// DefaultCatalogAlias is the name under which ColdFront attaches the Iceberg catalog. It is therefore the first part of
+// every table name that ColdFront locks, as in "ice"."public"."events".
 const DefaultCatalogAlias = "ice"
 
-// uuidRealm is the realm of the keys that stand for a UUID.
+// uuidRealm is the realm of the keys that lock a table by its UUID instead of its name. It is the same for all writers,
+// whatever realm they are configured with.
 const uuidRealm = "uuid:"
 
 // Key identifies the Iceberg table to claim. Two writers exclude each other if their keys are equal
@@ -40,12 +41,13 @@ func (k Key) String() string {
 	return k.Realm + k.quoted()
 }
 
-// byUUID returns the key that stands for the table's UUID, such as uuid:"table"."9c12…".
+// byUUID returns the key that locks the table by its UUID, such as uuid:"table"."9c12…". It is the same for all writers
+// of the table, however they spell its name and realm.
 func (k Key) byUUID() Key {
 	return Key{Realm: uuidRealm, Namespace: []string{"table"}, Table: strings.ToLower(k.UUID)}
 }
 
-// locks returns the keys that a claim on the table locks.
+// locks returns the keys that a claim on the table locks: k itself, followed by the key for its UUID if k has a UUID.
 func (k Key) locks() []Key {
 	if k.UUID == "" {
 		return []Key{k}
@@ -53,8 +55,8 @@ func (k Key) locks() []Key {
 	return []Key{k, k.byUUID()}
 }
 
-// ColdFront returns the reference that is claimed if ColdFront has not registered the table: the alias
-// (DefaultCatalogAlias when empty), the namespace and the table, each quoted, for example
+// ColdFront returns the string that coldfront mode locks for a table that is not in coldfront.tiered_views. It consists
+// of the catalog alias (DefaultCatalogAlias when empty), the namespace and the table, each quoted, for example
 // "ice"."public"."events". It omits the realm, because a ColdFront database serves one warehouse.
 func (k Key) ColdFront(alias string) string {
 	return pgx.Identifier{cmp.Or(alias, DefaultCatalogAlias)}.Sanitize() + "." + k.quoted()

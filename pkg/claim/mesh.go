@@ -16,7 +16,8 @@ import (
 // *SetupError if an operator must act; any other error means that the query failed.
 type Mesh struct{ server *pgServer }
 
-// ErrNoMesh matches the error from OpenMesh if the mode or the database does not use the bakery.
+// ErrNoMesh means that OpenMesh failed because the mode or the database does not use the bakery. Test for it with
+// errors.Is.
 var ErrNoMesh = errors.New("the bakery is not in use")
 
 // OpenMesh returns the Mesh of the configured database. cfg.Mode must be ModeBakery, or ModeAuto if
@@ -48,8 +49,8 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 	return &Mesh{server: server}, nil
 }
 
-// List returns this node's view of every claimed table, ordered by reference. Status.Key is left
-// empty. List is read-only and requires the bakery_writer role.
+// List returns the holder and the waiters of every claimed table, as this node sees them, ordered by Status.Reference.
+// Status.Key is left empty. List is read-only and requires the bakery_writer role.
 func (m *Mesh) List(ctx context.Context) (all []Status, err error) {
 	err = m.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		all, err = m.server.bakeryClaims(ctx, conn, "")
@@ -58,16 +59,18 @@ func (m *Mesh) List(ctx context.Context) (all []Status, err error) {
 	return all, err
 }
 
-// Registry returns the registered tables in order. It is read-only and requires the bakery_writer
-// role.
+// Registry returns the mesh's records of which PostgreSQL table or view exposes which Iceberg table, ordered by Iceberg
+// table; see [Mesh.Register]. It is read-only and requires the bakery_writer role.
 func (m *Mesh) Registry(ctx context.Context) ([]schema.Registration, error) {
 	return callSchema(ctx, m, writerRole, registryFunctions(), schema.Registry)
 }
 
-// Register associates a relation with the table of a bakery claim held on this node. It returns
-// false if the relation is already registered, and a *SetupError if a different relation is. The
-// registration reaches every node before the next claim is granted. Register requires the
-// bakery_writer role and is safe to retry.
+// Register records on all nodes that a PostgreSQL relation belongs to the Iceberg table of held, which must be a bakery
+// claim held on this node. The claim keeps two nodes from registering different relations for one table: the
+// registration reaches every node before the next claim is granted.
+//
+// Register returns false if the relation is already registered for the table, and a *SetupError if a different relation
+// is. It requires the bakery_writer role and is safe to retry.
 func (m *Mesh) Register(ctx context.Context, held *Claim, relation string) (created bool, err error) {
 	ticket, err := strconv.ParseInt(held.Ticket(), 10, 64)
 	if err != nil || held.Mode() != ModeBakery {
@@ -102,16 +105,18 @@ func (m *Mesh) Find(ctx context.Context, ticket int64) (found *schema.Claim, isL
 	return found, isLocal, err
 }
 
-// ForceRelease deletes a claim of this node, even if it is in use, and reports whether it existed.
-// A live holder detects the loss at its next check, and a commit that it has already sent may still
-// succeed. ForceRelease requires the bakery_owner role and is safe to retry.
+// ForceRelease deletes this node's claim with the given ticket, even if it is in use, and reports whether it existed. A
+// live holder detects the loss at its next check, and a commit that it has already sent may still succeed. ForceRelease
+// requires the bakery_owner role and is safe to retry.
 func (m *Mesh) ForceRelease(ctx context.Context, ticket int64) (found bool, err error) {
 	return callSchema(ctx, m, ownerRole, forceReleaseFunctions(), func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		return schema.ForceRelease(ctx, conn, ticket)
 	})
 }
 
-// callSchema runs fn on a new connection after checking the grants, and classifies its error.
+// callSchema runs fn, which calls the bakery's SQL functions, in a transaction on a new connection, and commits if fn
+// succeeds. It first checks that the session may execute the listed functions; role is the role that normally provides
+// that privilege. Errors that an operator must fix become a *SetupError.
 func callSchema[T any](ctx context.Context, m *Mesh, role string, functions []string, fn func(context.Context, *pgx.Conn) (T, error)) (result T, err error) {
 	err = m.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "SET TRANSACTION READ WRITE"); err != nil { // The role's default may be read-only.

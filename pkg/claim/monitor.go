@@ -12,27 +12,34 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// monitorDelay is how long a wait lasts before monitoring starts, so that most waits finish without a second connection.
+// monitorDelay is how long a writer waits for a claim before it first looks up the holder. Most waits are shorter, and
+// so need no second connection.
 const monitorDelay = 200 * time.Millisecond
 
-// finalPollTimeout bounds the holder lookup for a wait that timed out before monitorDelay.
+// finalPollTimeout bounds the query that names the holder in a timeout error, if the wait ended before the holder had
+// been looked up.
 const finalPollTimeout = 2 * time.Second
 
-// monitor polls the table's holder over a separate connection while the claim's connection blocks.
+// monitor watches one wait for a claim. The waiting connection is blocked, so the monitor periodically looks up the
+// table's holder over a separate connection, and passes it to AcquireOptions.OnWait. It also aborts the wait if the
+// server no longer knows the waiting session.
 type monitor struct {
 	wait   *pgWait
 	cancel context.CancelFunc
-	ended  chan struct{}
-	// abortWait interrupts the blocked statement.
+	ended  chan struct{} // closed when the monitor's goroutine has exited
+	// abortWait interrupts the statement that waits for the lock.
 	abortWait context.CancelCauseFunc
-	// missingSince is when our session was first found missing, or zero.
+	// missingSince is when the waiting session was first found neither in the lock's queue nor holding the lock. It is
+	// zero if the last poll found the session.
 	missingSince time.Time
 
 	mu        sync.Mutex
-	state     waitState
-	firstSeen map[string]time.Time
+	state     waitState            // the last state that was reported
+	firstSeen map[string]time.Time // when each holder, by name, was first observed
 }
 
+// startMonitor starts watching the wait w in the background. Canceling ctx does not end the monitor; the caller must
+// call stop.
 func startMonitor(ctx context.Context, w *pgWait, abortWait context.CancelCauseFunc) *monitor {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	m := &monitor{wait: w, cancel: cancel, abortWait: abortWait, ended: make(chan struct{}), firstSeen: make(map[string]time.Time)}
@@ -46,7 +53,8 @@ func (m *monitor) stop() {
 	<-m.ended
 }
 
-// latest returns the most recent state, polling once if there is none yet.
+// latest returns who holds the claim, for the error of a wait that has timed out. It returns the result of the last
+// poll, and queries the server if there is none yet. If that query fails, it returns the zero state.
 func (m *monitor) latest(ctx context.Context) waitState {
 	m.mu.Lock()
 	state := m.state
@@ -67,6 +75,7 @@ func (m *monitor) latest(ctx context.Context) waitState {
 	return m.withObservedAge(state)
 }
 
+// loop looks up the holder after monitorDelay, and then once per Timing.Monitor, until ctx is done.
 func (m *monitor) loop(ctx context.Context) {
 	defer close(m.ended)
 	interval := m.wait.server.cfg.Timing.Monitor
@@ -80,8 +89,8 @@ func (m *monitor) loop(ctx context.Context) {
 	}
 }
 
-// poll reads and reports the state. It keeps no connection, because waiters would then use up twice as many of the
-// sessions that a pooler or a connection limit allows.
+// poll looks up the holder once and passes the result to OnWait. It opens a new connection each time. If waiters kept
+// that connection, they would use up twice as many of the sessions that a pooler or a connection limit allows.
 func (m *monitor) poll(ctx context.Context) {
 	var state waitState
 	err := m.wait.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
@@ -95,7 +104,9 @@ func (m *monitor) poll(ctx context.Context) {
 	m.report(ctx, state)
 }
 
-// abortIfMissing aborts the wait once our session has been missing for sessionMissingTimeout.
+// abortIfMissing aborts the wait with errSessionMissing once the server has shown no trace of the waiting session for
+// sessionMissingTimeout. That happens after a failover, for example, and the blocked statement would never be granted
+// the lock. state is the result of the latest poll, which ran on conn.
 func (m *monitor) abortIfMissing(ctx context.Context, conn *pgx.Conn, state waitState) {
 	if !state.missing {
 		m.missingSince = time.Time{}
@@ -119,7 +130,8 @@ func (m *monitor) abortIfMissing(ctx context.Context, conn *pgx.Conn, state wait
 	}
 }
 
-// report stores the state and calls OnWait, unless our session is not queued or ctx is done.
+// report passes the state of the wait to OnWait, and stores it for a later timeout error. It does nothing if the
+// waiting session is not in the queue, or if ctx is done.
 func (m *monitor) report(ctx context.Context, state waitState) {
 	if !state.queued || ctx.Err() != nil {
 		return
@@ -136,7 +148,8 @@ func (m *monitor) report(ctx context.Context, state waitState) {
 	}
 }
 
-// withObservedAge raises HeldFor to at least the time since the monitor first saw this holder.
+// withObservedAge returns state with HeldFor raised to at least the time since the monitor first saw this holder. That
+// gives a lower bound for a holder that does not publish its grant time.
 func (m *monitor) withObservedAge(state waitState) waitState {
 	if state.Holder == "" {
 		return state
@@ -153,11 +166,13 @@ func (m *monitor) withObservedAge(state waitState) waitState {
 	return state
 }
 
-// grantTimeSuffix is the time of the grant at the end of a holder's application_name.
+// grantTimeSuffix matches the grant time, in Unix seconds, that a holder appends to its application_name, as in
+// "my-writer +1700000000".
 var grantTimeSuffix = regexp.MustCompile(` \+(\d{10})$`)
 
-// parseApplicationName returns the holder's name and the age of its grant, or a zero age if app has
-// no grant time. The current time, now, is in Unix seconds.
+// parseApplicationName splits a session's application_name, such as "my-writer +1700000000", into the writer's name and
+// how long it has held the claim. The duration is zero if app has no grant time. now is the server's current time in
+// Unix seconds.
 func parseApplicationName(app string, now int64) (name string, since time.Duration) {
 	m := grantTimeSuffix.FindStringSubmatch(app)
 	if m == nil {
@@ -169,7 +184,9 @@ func parseApplicationName(app string, now int64) (name string, since time.Durati
 	return strings.TrimSuffix(app, m[0]), since
 }
 
-// observeLock returns the wait state of backend pid for a lock, and the PID of the lock's holder.
+// observeLock looks up the advisory lock on the table ref, for which backend pid is waiting. state tells whether pid is
+// in the queue, and describes the holder and the other waiters for display. holder is the PID of the backend that holds
+// the lock, or 0 if it is free.
 func (s *pgServer) observeLock(ctx context.Context, conn *pgx.Conn, lock lockKey, ref string, pid int64) (state waitState, holder int64, err error) {
 	found := Status{Reference: ref}
 	if err := s.readContenders(ctx, conn, lock, &found); err != nil {

@@ -34,9 +34,9 @@ func Open(ctx context.Context, cfg Config) (Claimer, error) {
 	return validatingClaimer{c}, nil
 }
 
-// openAuto selects the mode that is installed in the database, or ModeAdvisory on plain PostgreSQL.
-// Writers that chose differently would not exclude each other. The choice therefore depends only on
-// what every role can see, and an unusable installation is an error.
+// openAuto returns the Claimer for the mode that is installed in the database, or for ModeAdvisory on plain PostgreSQL.
+// Writers that chose differently would not exclude each other. The choice therefore depends only on what every role can
+// see, and an unusable installation is an error rather than a reason to fall back.
 func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 	server, info, err := probeServer(ctx, cfg)
 	if err != nil {
@@ -70,6 +70,7 @@ func openAuto(ctx context.Context, cfg Config) (Claimer, error) {
 		}
 	}
 
+	// Nothing is installed here. Rule out that the DSN merely names the wrong database.
 	if err := server.checkNoOtherLock(ctx); err != nil {
 		return nil, err
 	}

@@ -9,8 +9,12 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// otherLockSQL reads catalogs that every role can see and that cover the whole server. pg_shdepend
-// lists the functions and schemas of bakery_owner in all databases.
+// otherLockSQL looks for signs that other writers use ColdFront or the bakery although this database has neither. It
+// returns whether this database was removed from a mesh, the databases with the bakery, the databases with ColdFront
+// settings, this database's name, and the other databases to which the role may connect.
+//
+// It reads catalogs that every role can see and that cover the whole server. pg_shdepend lists the functions and
+// schemas of bakery_owner in all databases.
 const otherLockSQL = `
 SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery_removed'),
        (SELECT string_agg(d.datname, ', ' ORDER BY d.datname) FROM pg_database d WHERE d.oid IN (
@@ -22,8 +26,9 @@ SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'bakery_removed'),
        ARRAY(SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database()
                 AND has_database_privilege(oid, 'CONNECT') ORDER BY 1)`
 
-// checkNoOtherLock returns a *SetupError if a database without ColdFront or the bakery seems to have
-// been chosen by mistake, because the other writers would not take an advisory lock in it.
+// checkNoOtherLock guards mode auto before it falls back to advisory locks. It returns a *SetupError if the DSN seems
+// to name the wrong database: ColdFront or the bakery is set up elsewhere on the server, or this database was removed
+// from a mesh. The other writers would then not take the advisory lock, so it would exclude nobody.
 func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 	var (
 		removed, coldFrontSettings bool
@@ -44,6 +49,7 @@ func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 		return err
 	}
 
+	// Search the other databases for ColdFront only if the DSN seems to have left the database at its default.
 	// Connecting to every database is too slow and noisy for a DSN that names its database on purpose.
 	if isDefault := s.connConfig.Database == "" || current == "postgres"; isDefault && bakeryIn == nil && coldFrontIn == nil {
 		coldFrontIn = s.findColdFront(ctx, others)
@@ -68,9 +74,10 @@ func (s *pgServer) checkNoOtherLock(ctx context.Context) error {
 	return nil
 }
 
-// checkNotHeldElsewhere returns a *SetupError if a table's UUID is also claimed in another database of
-// the server, as when one DSN omits the database name. Each process checks after it has its own lock,
-// so at least one of two finds the other.
+// checkNotHeldElsewhere returns a *SetupError if the advisory lock on key, a table's UUID, is also held in another
+// database of the server. Advisory locks in different databases do not exclude each other, so two writers can hold the
+// table if one DSN omits the database name. Each process checks after it has its own lock, so at least one of the two
+// finds the other.
 func (s *pgServer) checkNotHeldElsewhere(ctx context.Context, conn *pgx.Conn, key Key) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Verify)
 	defer cancel()
@@ -88,8 +95,8 @@ func (s *pgServer) checkNotHeldElsewhere(ctx context.Context, conn *pgx.Conn, ke
 		Advice: "name the same database in every DSN, or set claim.mode to advisory if that writer's table is a copy"}
 }
 
-// hasColdFrontSettings reports whether the server's configuration sets up ColdFront. Only a loaded
-// extension can hide a setting from a role.
+// hasColdFrontSettings reports whether the server's configuration sets ColdFront's warehouse or catalog endpoint. A
+// role that may not read these settings also gets true, because only a loaded extension can hide a setting.
 func hasColdFrontSettings(ctx context.Context, conn *pgx.Conn) (found bool, err error) {
 	err = conn.QueryRow(ctx, `SELECT concat(current_setting('coldfront.warehouse', true), current_setting('coldfront.lakekeeper_endpoint', true)) <> ''`).
 		Scan(&found)

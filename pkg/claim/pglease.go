@@ -8,7 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// pgLease is a lease that is tied to one PostgreSQL session.
+// pgLease is a held claim that lasts as long as one PostgreSQL session or transaction. It implements the lease
+// interface, through which the keeper checks and releases the claim, with the statements that the mode supplies.
 type pgLease struct {
 	server *pgServer
 	conn   *pgx.Conn
@@ -21,7 +22,9 @@ type pgLease struct {
 	releaseSQL string
 }
 
-// check queries over the claim's own connection, which also resets the server's idle timeout.
+// check returns nil if the session still holds the claim, errNotHeld if it does not, and another error if the query
+// fails. The query runs on the claim's own connection, so it also renews the claim by resetting the server's idle
+// timeout.
 func (l *pgLease) check(ctx context.Context) error {
 	var held bool
 	if err := l.conn.QueryRow(ctx, l.heldSQL, l.heldArgs...).Scan(&held); err != nil {
@@ -58,7 +61,8 @@ func (l *pgLease) release(ctx context.Context) error {
 	return nil
 }
 
-// abandon closes the socket without a Terminate message, because the server may be unresponsive.
+// abandon drops the connection of a lost claim. It closes the socket without a Terminate message, because the server
+// may be unresponsive. The server frees the lock when it notices the disconnect or the lease ends.
 func (l *pgLease) abandon() {
 	err := l.conn.PgConn().Conn().Close()
 	ctx, cancel := context.WithCancel(context.Background())

@@ -22,19 +22,19 @@ type pgWait struct {
 	key    Key
 	conn   *pgx.Conn
 	opts   waitOptions
-	// block runs the blocking statement.
+	// block runs the statement that waits for the lock on conn, and returns nil once the lock is granted.
 	block func(ctx context.Context) error
-	// observe reads the state of the wait over the monitoring connection.
+	// observe looks up the holder and the queue. It is passed a second connection, because conn is blocked.
 	observe func(ctx context.Context, conn *pgx.Conn) (waitState, error)
 }
 
-// waitState is a wait as seen from the monitoring connection.
+// waitState describes a writer's wait for a claim: who holds the claim, and whether the writer's session is queued.
 type waitState struct {
 	Waiting
-	// queued is true once our session appears in the queue. Earlier states are not reported.
+	// queued is true once the waiting session appears in the queue. Earlier states are not passed to OnWait.
 	queued bool
-	// missing is true if our session is neither a waiter nor the holder. Only modes that can safely
-	// restart a wait set it.
+	// missing is true if the waiting session is neither in the queue nor the holder, so the server may have lost it.
+	// Only modes that can safely restart a wait set it.
 	missing bool
 }
 
@@ -42,15 +42,18 @@ type waitState struct {
 // server that has failed, or it was terminated without the client being notified.
 var errSessionMissing = errors.New("the waiting session no longer exists in PostgreSQL")
 
-// sessionMissingTimeout is how long a session may take to appear in the queue.
+// sessionMissingTimeout is how long a waiting session may be absent from the server's lock queue before the writer
+// concludes that the session is gone, and queues again.
 const sessionMissingTimeout = 3 * time.Second
 
+// heldError returns the *HeldError for a wait that timed out in this state.
 func (state waitState) heldError(key Key, waited time.Duration) error {
 	return &HeldError{Key: key, Holder: state.Holder, HeldFor: state.HeldFor, Detail: state.Detail, Waited: waited}
 }
 
-// run blocks until the claim is granted. After an error the caller must discard the session,
-// because a grant may have raced with the cancellation.
+// run blocks until the lock is granted, and reports progress to OnWait during the wait. It returns a *HeldError if the
+// timeout expires, and errSessionMissing if the server has lost the session. After any error the caller must discard
+// the session, because a grant may have raced with the cancellation.
 func (w *pgWait) run(ctx context.Context) error {
 	// Detach the statement from ctx. On cancellation pgx would only close the connection, and the
 	// session would stay in the queue until the server noticed.
@@ -87,7 +90,9 @@ func (w *pgWait) run(ctx context.Context) error {
 	return found.heldError(w.key, w.server.cfg.Now().Sub(w.opts.started))
 }
 
-// await waits for the statement. It sets gaveUp if the timeout expires or ctx is done first.
+// await waits for the statement that requests the lock, whose result arrives on done, and returns its error. If the
+// timeout expires or ctx is done first, gaveUp is true. The statement is then still running, and the caller must cancel
+// it.
 func (w *pgWait) await(ctx context.Context, done <-chan error) (gaveUp bool, err error) {
 	var timeout <-chan time.Time
 	if w.opts.Timeout > 0 {
@@ -106,7 +111,8 @@ func (w *pgWait) await(ctx context.Context, done <-chan error) (gaveUp bool, err
 	}
 }
 
-// waitForStatementExit waits for the statement to end, and closes its connection after Timing.Release.
+// waitForStatementExit waits for a canceled lock statement to return its result on done. If that takes longer than
+// Timing.Release, it calls abort, which closes the statement's connection.
 func (w *pgWait) waitForStatementExit(done <-chan error, abort func()) error {
 	select {
 	case err := <-done:
@@ -117,7 +123,8 @@ func (w *pgWait) waitForStatementExit(done <-chan error, abort func()) error {
 	}
 }
 
-// cancelStatement interrupts the blocked statement and waits for it to end.
+// cancelStatement leaves the lock queue: it asks the server to cancel the statement that waits for the lock, and waits
+// for the statement's result on done. If the statement does not end, it calls abort, which closes the connection.
 func (w *pgWait) cancelStatement(ctx context.Context, done <-chan error, abort func()) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), w.server.cfg.Timing.Connect)
 	defer stop()

@@ -34,30 +34,32 @@ const (
 type pgServer struct {
 	cfg        Config
 	connConfig *pgx.ConnConfig
-	address    string
-	holder     string
-	// observers keeps the connections over which holders look for waiters.
+	address    string // hosts, database and user, for messages; never the password
+	holder     string // Config.Holder, adapted to fit application_name
+	// observers keeps the connections over which Claim.Contended looks for waiting writers. They hold no claim.
 	observers *sessionPool
-	// promotionSeen is when this process first found a promotion of unknown age, or nil.
+	// promotionSeen is when this process first noticed a failover whose time the server does not show, or nil. The wait
+	// for the former primary's claims is then counted from this time.
 	promotionSeen atomic.Pointer[time.Time]
 }
 
 // serverInfo describes the server and the privileges of one connection.
 type serverInfo struct {
-	version          int
-	pid              int64
+	version          int   // server_version_num, such as 150000
+	pid              int64 // of the backend that served the query
 	standby          bool
-	pooled           bool
-	hasColdFront     bool
-	hasBakery        bool
-	canUseColdFront  bool
-	canCallColdFront bool
+	pooled           bool // a connection pooler is in front of the server
+	hasColdFront     bool // ColdFront's claim function exists
+	hasBakery        bool // schema bakery exists
+	canUseColdFront  bool // the role may use schema coldfront
+	canCallColdFront bool // the role may execute the claim function
 
-	hasColdFrontSchema bool // true even if the claim function is missing
-	hasSpock           bool // Spock replicates between several writable nodes
+	hasColdFrontSchema bool // schema coldfront exists, even if the claim function is missing
+	hasSpock           bool // Spock, which replicates between several writable nodes, is installed
 }
 
-// newServer parses the DSN. Its only I/O is reading password and certificate files.
+// newServer returns a pgServer for cfg.DSN without connecting. Its only I/O is reading password and certificate files.
+// It returns a *SetupError if the DSN or the grace period is invalid.
 func newServer(cfg Config) (*pgServer, error) {
 	if err := cfg.checkGrace(); err != nil {
 		return nil, err
@@ -91,8 +93,9 @@ func newServer(cfg Config) (*pgServer, error) {
 	return s, nil
 }
 
-// checkGrace rejects a grace period longer than the time for which a lost claim can be retained.
-// ModeAuto is checked after it has been resolved, and ModeBakery once the window is known.
+// checkGrace returns a *SetupError if Timing.Grace is longer than a lost claim can keep other writers blocked: half of
+// the lease, or half of the window in bakery mode. It accepts any value in ModeAuto, and in ModeBakery while the window
+// is unknown. Open checks again once the mode and the window are known.
 func (c Config) checkGrace() error {
 	maxGrace := c.Timing.Lease / 2
 	if c.Mode == ModeBakery {
@@ -107,10 +110,11 @@ func (c Config) checkGrace() error {
 	}
 }
 
-// connect opens a connection, allowing Timing.Connect for each address in the DSN. It returns a
-// *SetupError for authentication, database name and TLS failures.
+// connect opens a connection, allowing Timing.Connect for each address in the DSN. It returns a *SetupError for
+// authentication, database name and TLS failures.
 //
-// The search path is not pinned yet. Run statements only after begin or prepareSession.
+// The connection still has the role's own search_path. Run statements only after begin or prepareSession, which set a
+// fixed search path.
 func (s *pgServer) connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := pgx.ConnectConfig(ctx, s.connConfig.Copy())
 	if err == nil {
@@ -124,8 +128,8 @@ func (s *pgServer) connect(ctx context.Context) (*pgx.Conn, error) {
 	return nil, fmt.Errorf("connect to PostgreSQL %s: %w", s.address, err)
 }
 
-// connectError prints pgx's list of attempts, one for each address and TLS mode, on one line and
-// without repetition.
+// connectError wraps a connection error of pgx to shorten its message. pgx lists one attempt per line, for each address
+// and TLS mode. connectError prints the attempts on one line and without repetition.
 type connectError struct{ err error }
 
 func (e *connectError) Unwrap() error { return e.err }
@@ -141,7 +145,7 @@ func (e *connectError) Error() string {
 	return strings.TrimSpace(lines[0] + " " + strings.Join(attempts, "; "))
 }
 
-// setupAdvice returns the fix for a connection error, or "" if the error may be transient.
+// setupAdvice returns what an operator must do about a connection error, or "" if the error may be transient.
 func setupAdvice(err error) string {
 	var (
 		verify   *tls.CertificateVerificationError
@@ -168,7 +172,8 @@ func setupAdvice(err error) string {
 	return ""
 }
 
-// inspectSQL reads only public system catalogs, so it reports a missing grant instead of failing.
+// inspectSQL returns the server's version and role, which locks are installed, and whether the role may use ColdFront;
+// see serverInfo. It reads only public system catalogs, so it reports a missing grant instead of failing.
 const inspectSQL = `
 SELECT current_setting('server_version_num')::int, pg_backend_pid()::bigint, pg_is_in_recovery(),
        coalesce(c.found, false), coalesce(c.may_use, false), coalesce(c.may_execute, false),
@@ -182,6 +187,7 @@ SELECT current_setting('server_version_num')::int, pg_backend_pid()::bigint, pg_
               WHERE n.nspname = 'coldfront' AND p.proname = '_claim_iceberg_external'
                 AND p.pronargs = 1 AND p.proargtypes[0] = 'text'::regtype) AS c ON true`
 
+// inspect reads, within Timing.Connect, what kind of server conn has reached and which locks are installed there.
 func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
@@ -197,7 +203,8 @@ func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, err
 	return info, nil
 }
 
-// probeServer inspects the server over a temporary connection and checks that it is supported.
+// probeServer creates the pgServer for cfg, and reads over a temporary connection what is installed on the server. It
+// returns a *SetupError if the server is a standby or too old.
 func probeServer(ctx context.Context, cfg Config) (*pgServer, serverInfo, error) {
 	s, err := newServer(cfg)
 	if err != nil {
@@ -252,8 +259,8 @@ SET idle_session_timeout = %d; SET client_connection_check_interval = %d; %s %s`
 	return info, nil
 }
 
-// discard closes the session of a failed wait. It first runs releaseSQL, so that anything granted
-// to the session is free by the time Acquire returns.
+// discard closes the session of a failed wait, even if ctx is done. It first runs releaseSQL, so that any lock that was
+// granted to the session is free by the time Acquire returns.
 func (s *pgServer) discard(ctx context.Context, conn *pgx.Conn, releaseSQL string, args ...any) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timing.Release)
 	defer cancel()
@@ -281,7 +288,8 @@ func toPrintableASCII(s string) string {
 	}, s)
 }
 
-// checkPooler rejects a pooled connection unless the pooler is declared to be in session mode.
+// checkPooler returns a *SetupError if the connection goes through a pooler, unless Config.Pooler declares that the
+// pooler is in session mode. In other pooling modes, the session that holds a lock could pass to another client.
 func (s *pgServer) checkPooler(info serverInfo) error {
 	if !info.pooled || s.cfg.Pooler == PoolerSession {
 		return nil
@@ -293,19 +301,21 @@ func (s *pgServer) checkPooler(info serverInfo) error {
 	}
 }
 
-// disableTransactionTimeoutSQL disables transaction_timeout on servers that have the setting. If
-// local is true, it affects only the current transaction.
+// disableTransactionTimeoutSQL returns a statement that disables transaction_timeout, which could end a wait or a
+// claim. The statement does nothing before PostgreSQL 17. If local is true, it affects only the current transaction.
 func disableTransactionTimeoutSQL(local bool) string {
 	return fmt.Sprintf("SELECT set_config('transaction_timeout', '0', %t) WHERE current_setting('server_version_num')::int >= %d", local, transactionTimeoutVersion)
 }
 
-// keepaliveSQL makes the server detect a dead client host after 30 seconds. It disables
-// tcp_user_timeout, which would override the keepalive count. Unix sockets ignore these settings.
+// keepaliveSQL returns statements that make the server detect a dead client host after 30 seconds. set is "SET" or "SET
+// LOCAL". The statements also disable tcp_user_timeout, which would override the keepalive count. Unix sockets ignore
+// these settings.
 func keepaliveSQL(set string) string {
 	return fmt.Sprintf("%[1]s tcp_keepalives_idle = 10; %[1]s tcp_keepalives_interval = 5; %[1]s tcp_keepalives_count = 4; %[1]s tcp_user_timeout = 0;", set)
 }
 
-// withConn runs fn in withTransaction on a temporary connection.
+// withConn opens a connection, runs fn in a transaction, and closes the connection. fn is bounded by Timing.Connect,
+// and the transaction is rolled back unless fn commits it.
 func (s *pgServer) withConn(ctx context.Context, fn func(ctx context.Context, conn *pgx.Conn) error) error {
 	conn, err := s.connect(ctx)
 	if err != nil {
@@ -335,11 +345,11 @@ func (s *pgServer) withTransaction(ctx context.Context, conn *pgx.Conn, fn func(
 	return err
 }
 
-// begin opens a transaction, pins its search path and runs setupSQL. Transaction-local settings work
-// through a pooler, and do not leak to the session's next user.
+// begin opens a transaction on conn, sets a fixed search path for it, and runs setupSQL, which should use SET LOCAL.
+// Transaction-local settings work through a pooler, and do not leak to the session's next user.
 //
-// READ COMMITTED is required: a stricter level would never see the peers' acks, and would pin a
-// snapshot for a whole claim.
+// The transaction is always READ COMMITTED. At a stricter level, a waiting writer would never see the acknowledgments
+// of other nodes, and a holder would pin a PostgreSQL snapshot for the whole claim.
 func (s *pgServer) begin(ctx context.Context, conn *pgx.Conn, setupSQL string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()

@@ -12,15 +12,16 @@ import (
 // sessions hold no lock or claim. It is safe for concurrent use.
 type sessionPool struct {
 	server *pgServer
-	// maxIdle is how long a session is kept.
+	// maxIdle is how long an unused session is kept before it is closed.
 	maxIdle time.Duration
 
 	mu     sync.Mutex
-	idle   []idleSession
-	timer  *time.Timer
+	idle   []idleSession // oldest first
+	timer  *time.Timer   // calls expire; nil if no call is scheduled
 	closed bool
 }
 
+// idleSession is a pooled connection, with the time at which it was returned to the pool.
 type idleSession struct {
 	conn  *pgx.Conn
 	since time.Time

@@ -75,7 +75,8 @@ func contendersSQL(key lockKey) string {
  ORDER BY l.granted DESC, l.waitstart NULLS LAST, l.pid`
 }
 
-// readContenders adds the holder and the waiters of a lock to status.
+// readContenders reads the holder and the waiters of the advisory lock on the table status.Reference, and adds them to
+// status.
 func (s *pgServer) readContenders(ctx context.Context, conn *pgx.Conn, key lockKey, status *Status) error {
 	rows, _ := conn.Query(ctx, contendersSQL(key), status.Reference) // rows.Err returns the error.
 	defer rows.Close()
@@ -116,9 +117,9 @@ func (a *advisoryClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	return s, err
 }
 
-// Status reads the node-local queue. On a mesh it adds the other nodes' claims, if they have
-// replicated to this node and the role may read them. If the table has several references, it
-// describes the first that is claimed.
+// Status implements [Claimer.Status] from this node's lock queue. On a mesh it adds the other nodes' claims, if they
+// have replicated to this node and the role may read them. If ColdFront has several names for the table, it describes
+// the first that is claimed.
 func (c *coldFrontClaimer) Status(ctx context.Context, key Key) (s Status, err error) {
 	err = c.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		m, err := c.server.inspectMesh(ctx, conn)
@@ -144,7 +145,8 @@ func (c *coldFrontClaimer) Status(ctx context.Context, key Key) (s Status, err e
 	return s, err
 }
 
-// readStatus adds the holder and the waiters of s.Reference to s.
+// readStatus adds the holder and the waiters of the table s.Reference to s. On a mesh, it merges this node's lock queue
+// with the tickets of all nodes.
 func (c *coldFrontClaimer) readStatus(ctx context.Context, conn *pgx.Conn, m coldFrontMesh, s *Status) error {
 	if err := c.server.readContenders(ctx, conn, coldFrontLockKey, s); err != nil || !m.enabled {
 		return err
@@ -213,8 +215,9 @@ const coldFrontClaimsSQL = `SELECT c.ticket, snowflake.get_node(c.ticket)::int,
 // seconds converts seconds to a duration. It clamps negative values, caused by clock skew, to zero.
 func seconds(s float64) time.Duration { return max(0, time.Duration(s*float64(time.Second))) }
 
-// Status tests the lock by briefly taking a shared lock, because the holder record may have been
-// left by a killed process. A writer that collides with the test simply retries.
+// Status implements [Claimer.Status]. It finds out whether the lock file is held by briefly taking a shared lock,
+// because the name in the file may have been left by a killed process. A writer that collides with that test simply
+// retries. At most one waiter is reported, without a name.
 func (f *fileClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	if ctx.Err() != nil {
 		return Status{}, fmt.Errorf("read status of claim %s: %w", key, context.Cause(ctx))
@@ -285,7 +288,8 @@ func (b *bakeryClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	return s, err
 }
 
-// bakeryClaims returns the status of the given table, or of all claimed tables if table is empty.
+// bakeryClaims returns a Status for each table that has a bakery claim, as this node sees it. If table, a Key.String,
+// is not empty, it returns at most that table. Status.Key is left empty.
 func (s *pgServer) bakeryClaims(ctx context.Context, conn *pgx.Conn, table string) ([]Status, error) {
 	if err := s.checkGrants(ctx, conn, writerRole, statusFunctions()); err != nil {
 		return nil, err
@@ -311,7 +315,8 @@ func (s *pgServer) bakeryClaims(ctx context.Context, conn *pgx.Conn, table strin
 	return all, nil
 }
 
-// add records a claim as the holder, a waiter or an orphan. Granted claims must be added first.
+// add records one bakery claim in s, as the holder or as a waiter. A claim whose session has ended becomes only a note.
+// Granted claims must be added first.
 func (s *Status) add(c schema.Claim) {
 	p := Contender{Name: c.Holder, PID: int64(c.Pid), Node: c.Node, Ticket: fmt.Sprint(c.Ticket), Duration: c.Age}
 	var missing []string
@@ -338,7 +343,8 @@ func (s *Status) add(c schema.Claim) {
 	}
 }
 
-// addLocalWaiters adds the writers that are queued for the node-local lock and have no ticket yet.
+// addLocalWaiters appends to status.Waiters the bakery writers that are queued behind another writer of this node. They
+// have no ticket yet, so the bakery's tables do not show them.
 func (s *pgServer) addLocalWaiters(ctx context.Context, conn *pgx.Conn, status *Status) error {
 	local := Status{Reference: status.Reference}
 	if err := s.readContenders(ctx, conn, bakeryOwnerKey, &local); err != nil {

@@ -15,26 +15,31 @@ import (
 // otherKeyMessage is logged if writers disagree about a table's name or realm.
 const otherKeyMessage = "another writer holds this table under a different key; give all writers the same claim.realm"
 
-// uuidPatience is how long a writer waits for the UUID while it holds the name. It exceeds the bakery's
-// poll interval, so that a writer on another node that holds only the UUID gives way first.
+// uuidPatience is how long a writer that holds the lock on a table's name waits for the lock on its UUID, before it
+// releases the name. It exceeds the bakery's poll interval of at most 100ms. So if a writer on another node holds only
+// the UUID and needs the name, that writer gives way first.
 const uuidPatience = 250 * time.Millisecond
 
-// errSecondLockBusy means that an attempt has given up on its second lock, and holds nothing.
+// errSecondLockBusy means that a writer got one of a table's two locks (name and UUID), but not the other in time. The
+// attempt releases the first lock, and the writer tries again in the opposite order.
 var errSecondLockBusy = errors.New("the second lock of the claim is held")
 
-// lockOrder describes one attempt to acquire a claim. The writer queues for the first lock. It then takes the
-// second in the same session, unless that takes longer than its patience.
+// lockOrder specifies in which order one attempt to acquire a claim takes the table's two locks, on its name and on its
+// UUID. The writer queues for the first lock. It then takes the second in the same session, but gives up if that takes
+// longer than patience.
 type lockOrder struct {
 	waitOptions
 
-	table    Key
-	first    Key
+	table    Key           // as passed to Acquire
+	first    Key           // the lock to queue for
 	second   *Key          // nil if the table has no UUID
-	patience time.Duration // zero takes the second lock only if it is free
+	patience time.Duration // how long to wait for second; zero takes it only if it is free
 }
 
-// acquireLocks acquires the locks on a table's name and UUID. The name is all that writers in other languages take,
-// and the UUID makes writers exclude each other however they name the table.
+// acquireLocks acquires a claim that consists of two locks, on the table's name and on its UUID. It calls attempt, the
+// mode's way to take locks in a given order, until the result is not errSecondLockBusy. Writers in other languages lock
+// only the name. The UUID makes writers exclude each other however they name the table. A key without a UUID locks only
+// the name.
 //
 // If all writers agree on the name, they queue there and find the UUID free. Otherwise a writer releases the name, so
 // that it delays nobody, and queues for the UUID. The holder of the UUID never waits for the name, so waits cannot form
@@ -77,8 +82,9 @@ func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrd
 	}
 }
 
-// lockSecond takes the advisory lock for o.second. The server measures the patience, so that network latency does not
-// count. After an error the caller must discard the session.
+// lockSecond takes the advisory lock for o.second in the session that already holds the claim's first lock. It returns
+// errSecondLockBusy if the lock is not free within o.patience. The server measures that time, so that network latency
+// does not count. After an error the caller must discard the session.
 func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, lock lockKey, o lockOrder) error {
 	const lockNotAvailable = "55P03"
 	sql := fmt.Sprintf("SELECT WHERE pg_try_advisory_lock(%s)", lock)
@@ -101,9 +107,12 @@ func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, lock lockKey,
 	return nil
 }
 
-// uuidClaimer reports the locks on a table's name and UUID as one claim.
+// uuidClaimer wraps the Claimer of a mode that locks both a table's name and its UUID, so that Status reports the two
+// locks as one claim.
 type uuidClaimer struct{ Claimer }
 
+// Status merges the holders and the waiters of the locks on the table's name and UUID. If different writers hold the
+// two locks, or only the UUID is held, it reports the holder of the UUID, with a note that the writers' keys differ.
 func (u uuidClaimer) Status(ctx context.Context, key Key) (Status, error) {
 	status, err := u.Claimer.Status(ctx, key)
 	if err != nil || key.UUID == "" {

@@ -5,19 +5,21 @@ import (
 	"fmt"
 )
 
-// Change describes one action of Install or Remove.
+// Change describes one change that [Install] or [Remove] makes to a node, or would make in a dry run.
 type Change struct {
-	Node string `json:"node"`
-	Text string `json:"text"`
+	Node string `json:"node"` // The name of the node that is changed.
+	Text string `json:"text"` // What is done, such as "create publication bakery".
 }
 
-// action is a part of an installation or a removal. A dry run lists its changes, and a real run also calls run.
-// An action without changes only reasserts a state, or cleans up.
+// action is one step of an installation or a removal, together with the description of what it changes. A dry run only
+// lists the changes, and a real run also calls run. An action that lists no changes is still run, to reapply a state
+// that should already hold or to clean up.
 type action struct {
 	changes []Change
 	run     func(context.Context) error
 }
 
+// describe adds a change on node m to the list that a dry run shows for the action. It changes nothing on the node.
 func (a *action) describe(m *member, format string, args ...any) {
 	a.changes = append(a.changes, Change{Node: m.Name, Text: fmt.Sprintf(format, args...)})
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Severity ranks a finding.
+// Severity says how serious a [Finding] is: [Error] or [Warning].
 type Severity string
 
 // An Error makes claims unavailable or unsafe. A Warning costs only time or disk space.
@@ -34,7 +34,8 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s: node %s: %s; to fix: %s", f.Severity, f.Node, f.Text, f.Remedy)
 }
 
-// CheckError lists the failed preflight checks. Nothing was changed.
+// CheckError is the error of an operation that did not start, because a node failed the checks that precede it.
+// Findings lists the problems and how to fix them. Nothing was changed.
 type CheckError struct{ Findings []Finding }
 
 // Error lists the findings, one per line.
@@ -47,17 +48,19 @@ func (e *CheckError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// settingRule is a requirement for one server setting. Values are in the setting's own unit.
+// settingRule is a requirement or recommendation for one numeric PostgreSQL setting of a node.
 type settingRule struct {
 	name       string
-	isViolated func(value int64) bool
-	want       string
-	restart    bool
+	isViolated func(value int64) bool // The value is in the setting's own unit, as in pg_settings.
+	want       string                 // The value that the finding recommends, which may exceed the minimum.
+	restart    bool                   // Changing the setting requires a server restart.
 	severity   Severity
-	reason     string
+	reason     string // Why the setting matters, for the finding's text.
 }
 
-// settingRules returns the rules for a node with the given number of peers.
+// settingRules returns the rules for the PostgreSQL settings of a node with the given number of peers. version is the
+// node's server_version_num, such as 180000. With 2 peers, for example, max_wal_senders must be at least 4, and a
+// finding recommends 10.
 func settingRules(peers, version int) []settingRule {
 	links := int64(peers)
 	below := func(n int64) func(int64) bool { return func(v int64) bool { return v < n } }
@@ -78,7 +81,9 @@ func settingRules(peers, version int) []settingRule {
 	return rules
 }
 
-// checkSettings compares a node's settings with what a mesh of this size needs.
+// checkSettings returns a finding for each PostgreSQL setting of the node that is unsuitable for a mesh in which it has
+// the given number of peers. A node without peers does not replicate, so its replication settings do not matter. An
+// error means that the settings could not be read.
 func (m *member) checkSettings(ctx context.Context, peers int) ([]Finding, error) {
 	var findings []Finding
 	add := func(s Severity, message, name, value string, restart bool) {
@@ -113,8 +118,9 @@ func (m *member) checkSettings(ctx context.Context, peers int) ([]Finding, error
 	return append(findings, inherited...), err
 }
 
-// checkInheritedSettings finds server, database and role settings that the apply workers inherit
-// and that would prevent them from responding.
+// checkInheritedSettings returns a finding for each server, database or role default that would keep the node from
+// responding to its peers, such as default_transaction_read_only=on. The responses are written by triggers in
+// PostgreSQL's replication apply workers, which inherit those defaults.
 func (m *member) checkInheritedSettings(ctx context.Context) ([]Finding, error) {
 	const query = `SELECT CASE WHEN d.setdatabase = 0 THEN 'ROLE ' || coalesce(quote_ident(r.rolname), 'ALL')
             WHEN d.setrole = 0 THEN format('DATABASE %I', current_database())

@@ -11,12 +11,15 @@
 // triggers respond when the rows of a peer arrive. It uses these terms:
 //
 //   - A ticket is the number that orders the claims on a table.
-//   - An ack is a peer's consent to a claim. A peer defers it while it has an earlier claim.
+//   - An ack is a peer's consent to a claim. A peer withholds its ack while it has an earlier claim itself.
 //   - A claim enters, or is granted, once every peer has acked it or has been skipped as dead.
-//   - The floor is the number that a new ticket must exceed. A hello requests the peers' floors.
+//   - The floor is the number that a new ticket must exceed. A hello is a request for the peers' floors.
 //   - A poke is a liveness request that a waiter or holder sends to the peers.
 //
 // # Mesh
+//
+// A link is the replication of one node's rows to one other node. It consists of a slot on the sender and a
+// subscription on the receiver.
 //
 // Every node publishes its own rows (publication "bakery") and subscribes to every other node. The
 // subscription of node s to node p and the slot on p that feeds it are both named

@@ -29,20 +29,22 @@ func (t Thresholds) withDefaults() Thresholds {
 	return Thresholds{RetainedWAL: cmp.Or(t.RetainedWAL, 1<<30), ClockSkew: cmp.Or(t.ClockSkew, 5*time.Second), ResponseTime: cmp.Or(t.ResponseTime, 5*time.Second)}
 }
 
-// examination is one run of Examine.
+// examination holds the session and the findings while one node is diagnosed. Its check methods add a finding for each
+// problem, and return an error only if the check itself could not run.
 type examination struct {
 	*member
 	thresholds Thresholds
 	findings   []Finding
-	silent     map[string]bool // The peers that did not respond, by name.
+	silent     map[string]bool // The peers that did not respond, by name. checkPeers fills it.
 }
 
+// add records a finding about the examined node. remedy says how to fix the problem, and format and args describe it.
 func (e *examination) add(s Severity, code, remedy, format string, args ...any) {
 	e.findings = append(e.findings, Finding{Severity: s, Code: code, Node: e.Name, Text: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
-// LocalNode is a placeholder for an unknown node name. Examine checks any other name against the node's
-// member name.
+// LocalNode is the [Node.Name] to pass to [Examine] if the caller does not know the node's name. With any other name,
+// Examine reports a finding if the database has a different name in its mesh.
 const LocalNode = "here"
 
 // Diagnosis is the result of examining one node.
@@ -56,15 +58,15 @@ type Diagnosis struct {
 // Examine diagnoses one node. No findings means that the node is healthy and all its peers respond.
 // Each node sees only its own side of a link, so use [ExamineAll] for a mesh.
 //
-// It writes only a temporary request to the peers, and requires the bakery_owner role. An error
-// means that the checks could not be completed. It is safe to retry.
+// Zero fields of l select the default thresholds. Examine writes only a temporary request to the peers, and requires
+// the bakery_owner role. An error means that the checks could not be completed. It is safe to retry.
 func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
 	d := ExamineAll(ctx, []Node{n}, l)[0]
 	return d.Findings, d.Err
 }
 
-// ExamineAll is like Examine for several nodes, and returns a diagnosis for each, in order. It also reports
-// nodes that have the same identity.
+// ExamineAll is like Examine for several nodes, and returns a diagnosis for each, in order. It also reports different
+// databases that identify as the same node, as after a backup of one node was restored to another.
 func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
 	diagnoses := make([]Diagnosis, len(nodes))
 	members := make([]*member, len(nodes))
@@ -86,7 +88,8 @@ func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
 			continue
 		}
 
-		// The other checks would describe whichever node was copied.
+		// Stop at a copied identity. The other checks would describe the node that was copied, which may not be this
+		// one.
 		copied, isCopied := m.checkIdentity(reachable)
 		if isCopied {
 			d.Findings = []Finding{copied}
@@ -94,7 +97,8 @@ func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
 			continue
 		}
 
-		examined := *m // An examination renames its node, while this loop still compares the names.
+		// Examine a copy, because examine changes the member's name while this loop still reads the names.
+		examined := *m
 		wg.Go(func() {
 			defer examined.close(ctx)
 			d.Findings, d.Err = examine(ctx, &examined, l)
@@ -104,7 +108,8 @@ func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
 	return diagnoses
 }
 
-// examine runs the checks that need only one node.
+// examine diagnoses the connected node m with all checks that need no session on another node. With an error, it also
+// returns the findings so far. It replaces m.Name with the name that the node has in its mesh.
 func examine(ctx context.Context, m *member, l Thresholds) ([]Finding, error) {
 	e := &examination{member: m, thresholds: l.withDefaults(), silent: map[string]bool{}}
 	if !m.installed || !m.joined {
@@ -136,7 +141,9 @@ func examine(ctx context.Context, m *member, l Thresholds) ([]Finding, error) {
 	return e.findings, nil
 }
 
-// checkBasics checks the grants, the schema version and the node's state.
+// checkBasics adds a finding for each local reason why the node cannot grant claims: a missing privilege, a state other
+// than active, or an unfinished change of the window. It also warns if the schema's version is not the one that this
+// package installs.
 func (e *examination) checkBasics(ctx context.Context) error {
 	var stats, execute bool
 	var version int
@@ -177,6 +184,8 @@ func (e *examination) checkServerSettings(ctx context.Context) error {
 	return err
 }
 
+// checkPublication adds a finding if the node has peers, but its publication is missing or does not send exactly the
+// node's own rows.
 func (e *examination) checkPublication(ctx context.Context) error {
 	exists, valid, err := e.publicationState(ctx)
 	if err == nil && len(e.peers) > 0 && (!exists || !valid) {
@@ -185,7 +194,9 @@ func (e *examination) checkPublication(ctx context.Context) error {
 	return err
 }
 
-// publicationState reports whether the publication exists and publishes exactly this node's rows.
+// publicationState reports whether the node has the publication "bakery", and whether that publication is valid. A
+// valid publication sends the inserts, updates and deletes of five tables, filtered to the node's own rows, and no
+// TRUNCATE.
 func (m *member) publicationState(ctx context.Context) (exists, valid bool, err error) {
 	err = m.queryRow(ctx, "read publication", []any{&exists, &valid}, `
 SELECT count(*) > 0, NOT coalesce(bool_or(pubtruncate OR puballtables OR NOT (pubinsert AND pubupdate AND pubdelete)), false)
@@ -195,7 +206,8 @@ SELECT count(*) > 0, NOT coalesce(bool_or(pubtruncate OR puballtables OR NOT (pu
 	return exists, valid, err
 }
 
-// checkOrphans reports the rows that bakery.sweep would delete.
+// checkOrphans warns about leftover rows of the node: claims whose session has ended, and acks whose claim no longer
+// exists. It deletes nothing. The SQL function bakery.sweep would delete them.
 func (e *examination) checkOrphans(ctx context.Context) error {
 	var claims, acks int
 	err := e.queryRow(ctx, "count orphaned rows", []any{&claims, &acks}, `
@@ -214,12 +226,16 @@ SELECT (SELECT count(*)::int FROM bakery.status() s WHERE s.orphan),
 	return nil
 }
 
-// checkPeers sends a hello to every peer and compares versions and clocks.
+// checkPeers tests the replication to each peer and back, by sending a request (a hello) and waiting up to
+// Thresholds.ResponseTime for the responses. It adds a finding for each peer that does not respond, or whose membership
+// version, schema version or clock differs from this node's.
 func (e *examination) checkPeers(ctx context.Context) error {
 	if len(e.peers) == 0 {
 		return nil
 	}
 
+	// Read the heartbeats before the request. If a silent peer's heartbeat changes afterward, the peer is alive, and
+	// only the link back to this node is broken.
 	var heartbeats string
 	err := e.queryRow(ctx, "read heartbeats", []any{&heartbeats}, "SELECT jsonb_object_agg(w.name, w.heartbeat)::text FROM bakery.waiting(0) w")
 	if err != nil {
@@ -246,8 +262,12 @@ func (e *examination) checkPeers(ctx context.Context) error {
 	return cmp.Or(err, cleanupErr)
 }
 
-// checkResponses evaluates the responses to a hello. heartbeats is a JSON object with each peer's
-// heartbeat before the hello.
+// checkResponses reads the peers' responses to the request (hello) with the given id. It adds a finding for each peer
+// that is silent, or whose versions or clock differ, and records the silent peers in e.silent.
+//
+// slack is how long ago the request was sent. A response can be that old, so a peer's clock may seem to be behind by
+// that much more. heartbeats is a JSON object with each peer's heartbeat from before the request, by name. A heartbeat
+// is a value that changes while the peer is alive.
 func (e *examination) checkResponses(ctx context.Context, id int64, slack time.Duration, heartbeats string) error {
 	rows, _ := e.conn.Query(ctx, `
 SELECT w.name, w.poke IS NOT NULL, coalesce(w.heartbeat <> $2::jsonb ->> w.name AND w.heartbeat NOT LIKE '%/none/%', false),
@@ -297,15 +317,21 @@ func (e *examination) checkSubscriptions(ctx context.Context) error {
 	return nil
 }
 
-// subscriptionState holds the status and options of a subscription.
+// subscriptionState holds the status and options of a logical replication subscription. running means that it has a
+// worker, ready that it has copied all tables, and onlyBakery that it reads no other publication. The zero value
+// describes a subscription that does not exist.
 type subscriptionState struct {
 	exists, enabled, running, ready, onlyBakery bool
-	syncCommit, origin, stream                  string
-	errors                                      int64
+	// The options synchronous_commit, origin and streaming. stream is the first letter of the catalog's value, which is
+	// "f" for off.
+	syncCommit, origin, stream string
+	// The number of apply and sync errors so far.
+	errors int64
 }
 
-// subscriptionState reads a subscription. PostgreSQL 16 added suborigin and changed the type of
-// substream.
+// subscriptionState returns the state of the named subscription in the node's database. A missing subscription is not
+// an error, and gives the zero state. The query works on all supported versions, although PostgreSQL 16 added suborigin
+// and changed the type of substream.
 func (m *member) subscriptionState(ctx context.Context, name string) (s subscriptionState, err error) {
 	dest := []any{&s.exists, &s.enabled, &s.running, &s.ready, &s.onlyBakery, &s.syncCommit, &s.origin, &s.stream, &s.errors}
 	err = m.queryRow(ctx, "read subscription "+name, dest, subscriptionSQL(`
@@ -321,6 +347,8 @@ SELECT true, s.subenabled, EXISTS (SELECT FROM pg_stat_subscription w WHERE w.su
 	return s, err
 }
 
+// checkSubscription adds findings if the subscription with the given name is missing, is not replicating, or has
+// options that break the protocol. peer is the name of the node that it subscribes to. checkPeers must have run before.
 func (e *examination) checkSubscription(ctx context.Context, peer, name string) error {
 	s, err := e.subscriptionState(ctx, name)
 	if err != nil {
@@ -339,7 +367,8 @@ func (e *examination) checkSubscription(ctx context.Context, peer, name string) 
 	case !s.ready:
 		e.add(Error, "subscription_copying", "wait, and read this server's log.", "the subscription to node %s has not copied every table", peer)
 	}
-	// The counter never decreases, and every restart of the peer increments it.
+	// Report errors only for a silent peer. The counter never decreases, and every restart of the peer increments it,
+	// so a healthy link can have errors too.
 	if s.errors > 0 && e.silent[peer] {
 		e.add(Warning, "subscription_errors", "read this server's log.",
 			"the subscription to node %s has failed %s", peer, english.Plural(int(s.errors), "time", ""))
@@ -357,6 +386,8 @@ func (e *examination) checkSubscription(ctx context.Context, peer, name string) 
 	return nil
 }
 
+// originSQL returns the SQL expression for the origin option of the pg_subscription row p. version is the
+// server_version_num. Before PostgreSQL 16, which added the option, the expression is NULL.
 func originSQL(version int) string {
 	if version >= 160000 {
 		return "p.suborigin"
@@ -364,10 +395,12 @@ func originSQL(version int) string {
 	return "NULL::text"
 }
 
-// failoverRemedy restores the links of a promoted standby or a restored backup.
+// failoverRemedy is the advice in findings that suggest that a node is a promoted standby or a restored backup.
+// Installing again recreates such a node's replication links.
 const failoverRemedy = "compactor claim install, with every node listed at its current address"
 
-// checkSlots checks the replication slot for each peer.
+// checkSlots checks the replication slots through which this node sends its rows to each peer. It adds a finding for a
+// slot that is missing or inactive, has lost its WAL, or retains more WAL than the threshold.
 func (e *examination) checkSlots(ctx context.Context) error {
 	for _, peer := range slices.Sorted(maps.Keys(e.peers)) {
 		name := e.peers[peer]

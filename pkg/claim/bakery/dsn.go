@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// ParseDSN parses a connection string. Its error never quotes a malformed string, because any part
-// of it could be a password.
+// ParseDSN parses a PostgreSQL connection string, as a URL or as key=value pairs. Unlike that of pgx.ParseConfig, its
+// error never quotes a malformed string, because any part of it could be a password.
 func ParseDSN(dsn string) (*pgx.ConnConfig, error) {
 	conf, err := pgx.ParseConfig(dsn)
 	parseErr, ok := errors.AsType[*pgconn.ParseConfigError](err)
@@ -27,8 +27,8 @@ func ParseDSN(dsn string) (*pgx.ConnConfig, error) {
 	return nil, errors.New(reason)
 }
 
-// dsnHasKeyword reports whether the connection string itself sets keyword. It ignores the
-// environment and password files.
+// dsnHasKeyword reports whether the connection string itself gives a nonempty value for keyword, such as "user" or
+// "password". It ignores the environment and password files.
 func dsnHasKeyword(dsn, keyword string) bool {
 	if !strings.HasPrefix(dsn, "postgres://") && !strings.HasPrefix(dsn, "postgresql://") {
 		return regexp.MustCompile(`(?:^|\s)` + keyword + `\s*=\s*[^\s']|(?:^|\s)` + keyword + `\s*=\s*'[^']`).MatchString(dsn)

@@ -6,8 +6,9 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// checkIdentity returns a finding if other databases among members have the identity of m. That happens when
-// replication or a restored backup copies bakery.self. Writers on those databases do not exclude each other.
+// checkIdentity returns a finding and true if a different database among members has the same mesh, node number and
+// node name as m. That happens when replication or a restored backup copies the table bakery.self. It is an error,
+// because writers on those databases do not exclude each other. members must include m.
 func (m *member) checkIdentity(members []*member) (Finding, bool) {
 	var names []string
 	isCopied := false

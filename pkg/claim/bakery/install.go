@@ -13,7 +13,7 @@ import (
 
 // Report is the result of Install or Remove.
 type Report struct {
-	// Advice lists setting changes that are recommended but not required.
+	// Advice lists the warnings about server settings, whose changes are recommended but not required.
 	Advice []Finding
 	// Upgraded lists the nodes that had an older schema. Added lists the new members, in order.
 	Upgraded, Added []string
@@ -21,15 +21,17 @@ type Report struct {
 	Changed []Change
 	// Window is the mesh's window after Install.
 	Window time.Duration
-	// Membership is the resulting membership version of every node.
+	// Membership is the membership version that all nodes have afterward. Each addition or removal of a node increments
+	// it.
 	Membership int64
 }
 
-// installer holds the sessions and results of one operation on a mesh.
+// installer holds the state of one call of Install, Remove or their dry runs: the plan, a session on each of the plan's
+// nodes, and the report so far.
 type installer struct {
 	Plan
 	log     zerolog.Logger
-	members []*member // In the order of the plan.
+	members []*member // All nodes of the plan in its order, including those that have not joined yet.
 	report  Report
 }
 
@@ -45,13 +47,16 @@ func Install(ctx context.Context, plan Plan) (*Report, error) {
 	return report, err
 }
 
-// Preview is a dry run of Install. It runs the same checks and returns the same errors and report,
-// along with the changes in order. Only a superuser can detect a changed connection string; Install
-// always sets it.
+// Preview is a dry run of [Install]. It runs the same checks, and returns the changes that Install would make, in
+// order, along with the same report and errors.
+//
+// Only a superuser can read a subscription's connection string. For other roles, Preview cannot list a change of that
+// string, although Install always sets it.
 func Preview(ctx context.Context, plan Plan) ([]Change, *Report, error) {
 	return install(ctx, plan, true)
 }
 
+// install implements Install and, if dryRun is set, Preview. It returns the changes that it made or would make.
 func install(ctx context.Context, plan Plan, dryRun bool) (changes []Change, _ *Report, _ error) {
 	in, err := newInstaller(ctx, plan)
 	if err != nil {
@@ -59,6 +64,7 @@ func install(ctx context.Context, plan Plan, dryRun bool) (changes []Change, _ *
 	}
 	defer in.close(ctx)
 
+	// Lock first, so that another installation cannot invalidate the checks. Nothing changes until all nodes pass.
 	if !dryRun {
 		if err := in.lock(ctx); err != nil {
 			return nil, nil, err
@@ -68,7 +74,8 @@ func install(ctx context.Context, plan Plan, dryRun bool) (changes []Change, _ *
 		return nil, nil, err
 	}
 
-	// Each stage is planned from the state that the previous stage has left.
+	// Each stage is planned from the state that the previous stage has left. The schema comes first, because the other
+	// stages use it. Repairs precede joins, because a join acquires a claim, which needs working links.
 	for _, planStage := range []func(context.Context) ([]action, error){in.planUpgrade, in.planRepair, in.planJoin} {
 		actions, err := planStage(ctx)
 		if err == nil && !dryRun {
@@ -85,7 +92,8 @@ func install(ctx context.Context, plan Plan, dryRun bool) (changes []Change, _ *
 	return changes, &in.report, nil
 }
 
-// newInstaller validates the plan and connects to every node.
+// newInstaller fills in the plan's defaults, validates the plan and connects to every node. It fails if any node is
+// unreachable. The caller must close the installer.
 func newInstaller(ctx context.Context, plan Plan) (*installer, error) {
 	plan, err := plan.withDefaults()
 	if err != nil {
@@ -115,8 +123,12 @@ func (in *installer) close(ctx context.Context) {
 	}
 }
 
-// lock excludes other runs of Install until the sessions close, so that they cannot write different
-// windows. The membership claim cannot do that, because it needs working links and a window.
+// lock waits until no other Install runs on the mesh, and excludes others until the installer is closed. Two concurrent
+// runs could otherwise write different windows. lock then reloads the state of the nodes, which the other run may have
+// changed. It does nothing if no node is active yet.
+//
+// The lock is an advisory lock on the active node with the lowest number. The claim that serializes membership changes
+// cannot be used instead, because it needs working links and a window.
 func (in *installer) lock(ctx context.Context) error {
 	active, _ := in.splitActive()
 	if len(active) == 0 {
@@ -140,7 +152,9 @@ func (in *installer) lock(ctx context.Context) error {
 	return nil
 }
 
-// check runs the preflight checks on every node.
+// check verifies that Install can proceed, and changes nothing on the nodes. It returns a *CheckError with the problems
+// of all nodes' privileges, identities and settings, or ErrInvalidPlan if the plan does not match the mesh. It adds
+// warnings to in.report.Advice, and determines the window to use.
 func (in *installer) check(ctx context.Context) error {
 	var failed []Finding
 	for _, m := range in.members {
@@ -176,7 +190,9 @@ func (in *installer) check(ctx context.Context) error {
 	return in.checkWindow(ctx)
 }
 
-// checkMembers compares the plan with the current membership.
+// checkMembers checks that the plan agrees with what the nodes have stored about their mesh. It returns an
+// ErrInvalidPlan that lists every mismatch, such as a node with another name or mesh, a peer that the plan omits, or an
+// unfinished removal.
 func (in *installer) checkMembers() error {
 	var problems []error
 	byName := map[string]*member{}
@@ -216,8 +232,9 @@ func (in *installer) checkMembers() error {
 	return nil
 }
 
-// checkSameMesh returns an error for each active node that is in a different mesh than m. Meshes
-// cannot be merged, because they have drawn tickets independently.
+// checkSameMesh returns an error for each active node of the plan that does not belong to the same mesh as the active
+// node m: either the two do not know each other, or m has removed the other node. Meshes cannot be merged, because they
+// have drawn tickets independently.
 func (in *installer) checkSameMesh(m *member) []error {
 	var problems []error
 	for _, other := range in.members {
@@ -225,7 +242,8 @@ func (in *installer) checkSameMesh(m *member) []error {
 		_, isPeer := other.peers[m.id]
 		isActive := other.joined && other.state == stateActive
 		unrelated := other != m && !known && !isPeer
-		// A node that lacks a peer because it was restored from a backup has the older version instead.
+		// If only other lists m, the membership versions show why. If m's is newer, m has removed other. If m's is
+		// older, m was restored from a backup, which planRepair fixes.
 		wasRemoved := isPeer && !known && m.membership > other.membership
 		switch {
 		case isActive && unrelated:
@@ -237,7 +255,8 @@ func (in *installer) checkSameMesh(m *member) []error {
 	return problems
 }
 
-// planUpgrade brings the schema of every node to the latest version.
+// planUpgrade returns one action per node, which creates the node's schema or migrates it to the latest version. It
+// records the nodes with an older schema in in.report.Upgraded. It fails if a node's schema cannot be upgraded.
 func (in *installer) planUpgrade(context.Context) (actions []action, _ error) {
 	for _, m := range in.members {
 		from, to := m.schemaVersion, latestVersion(in.Migrations)
@@ -265,7 +284,9 @@ func (in *installer) planUpgrade(context.Context) (actions []action, _ error) {
 	return actions, nil
 }
 
-// planJoin adds the new nodes. If there is no mesh, the first of them creates it.
+// planJoin returns one action for each node of the plan that is not an active member yet, which adds that node to the
+// mesh. If there is no mesh, the first action creates it. planJoin records the new nodes and the expected membership
+// version in in.report.
 func (in *installer) planJoin(context.Context) (actions []action, _ error) {
 	active, joining := in.splitActive()
 	if len(active) > 0 {
@@ -315,7 +336,8 @@ func (in *installer) createMesh(ctx context.Context, m *member) error {
 	return m.reload(ctx)
 }
 
-// splitActive separates the active members from the nodes to add.
+// splitActive divides the plan's nodes into the active members of the mesh and all others, which Install has to add.
+// Both lists are in the order of the plan.
 func (in *installer) splitActive() (active, joining []*member) {
 	for _, m := range in.members {
 		if m.state == stateActive {

@@ -7,12 +7,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// membershipTable is the name that is claimed for membership changes. It cannot collide with a
-// table's key, which always contains quotes.
+// membershipTable is the name that is claimed, as if it were a table, to let only one membership change run at a time.
+// It cannot collide with the key of a real table, which always contains quotes.
 const membershipTable = "bakery.membership"
 
-// addNode adds a node to the mesh. The node cannot acquire claims until the last step, so a crash at
-// any point is safe, and the next run resumes.
+// addNode makes joining an active node of the mesh whose current nodes are members. It holds the membership claim while
+// it does so. The new node cannot grant claims until the last step, so a crash at any point is safe, and the next
+// Install resumes the join.
 func (in *installer) addNode(ctx context.Context, members []*member, joining *member) error {
 	unlock, err := in.claimMembership(ctx, members[0])
 	if err != nil {
@@ -62,8 +63,11 @@ func (in *installer) addNode(ctx context.Context, members []*member, joining *me
 	return joining.reload(ctx)
 }
 
-// nextVersion returns the membership version for adding a node. An interrupted join keeps its
-// version. If the members disagree for any other reason, another change is unfinished.
+// nextVersion returns the membership version that the mesh will have once joining has been added. That is the members'
+// current version plus one, or the version that joining has stored if its join was interrupted.
+//
+// It returns an error if another membership change is unfinished, so that the members' versions differ, or if another
+// change has taken the version of the interrupted join.
 func nextVersion(members []*member, joining *member) (int64, error) {
 	if joining.joined {
 		for _, m := range members {
@@ -84,7 +88,9 @@ func nextVersion(members []*member, joining *member) (int64, error) {
 	return members[0].membership + 1, nil
 }
 
-// initNode gives the new node its number, peer list and publication.
+// initNode prepares the database of joining to become a node. It stores the lowest unused node number, the state
+// "joining" and the given membership version there, lists members as its peers, and creates its publication. The
+// members are not changed. A node that already has a number keeps it, so initNode can be repeated.
 func (in *installer) initNode(ctx context.Context, members []*member, joining *member, version int64) error {
 	if !joining.joined {
 		used := map[int]bool{}
@@ -117,7 +123,8 @@ func (in *installer) initNode(ctx context.Context, members []*member, joining *m
 	return joining.publish(ctx)
 }
 
-// addPeer adds peer to m's peer list.
+// addPeer stores peer in the table bakery.peers of node m, or updates its row. From then on, claims on m need that
+// peer's ack. addPeer does not update m.peers.
 func (m *member) addPeer(ctx context.Context, peer *member, mesh string) error {
 	return m.exec(ctx, "add peer "+peer.Name,
 		"INSERT INTO bakery.peers (node, name, slot) VALUES ($1, $2, $3) ON CONFLICT (node) DO UPDATE SET name = excluded.name, slot = excluded.slot",
@@ -133,7 +140,8 @@ func (in *installer) connectLinks(ctx context.Context, members []*member, joinin
 	return ensureLinks(ctx, links)
 }
 
-// admitPeer atomically makes m require the new node's acks and sets its membership version.
+// admitPeer adds joining to the peers of node m and sets m's membership version, in one transaction. From then on,
+// claims on m need an ack from joining.
 func (in *installer) admitPeer(ctx context.Context, m, joining *member, version int64) error {
 	err := pgx.BeginFunc(ctx, m.conn, func(pgx.Tx) error {
 		if err := m.addPeer(ctx, joining, in.Mesh); err != nil {
@@ -147,9 +155,9 @@ func (in *installer) admitPeer(ctx context.Context, m, joining *member, version 
 	return nil
 }
 
-// claimMembership acquires the claim that serializes membership changes, in a separate session.
-// Every member must ack it, which also shows that all are up. The returned function releases the
-// claim and closes the session.
+// claimMembership acquires the claim that lets only one membership change run at a time. It opens a separate session on
+// the node through, and waits up to Plan.Timeout. Every member must ack the claim, which also shows that all are up.
+// The returned function releases the claim and closes the session.
 func (in *installer) claimMembership(ctx context.Context, through *member) (func(), error) {
 	session, err := connect(ctx, through.Node)
 	if err != nil {

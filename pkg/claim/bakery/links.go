@@ -11,8 +11,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// publishedTables lists the replicated tables, with row filters that select the node's own rows.
-// Columns are explicit, so a migration can add a column everywhere before any node publishes it.
+// publishedTables is the table list of a node's publication, as a format string that takes the node's number. Its row
+// filters select only the node's own rows. The columns are listed explicitly, so that a migration can add a column on
+// every node before any node publishes it.
 const publishedTables = `bakery.claims (node, ticket, table_name, poke, entered_at, claimed_at, pid, holder) WHERE (node = %[1]d),
  bakery.acks (acker, node, ticket) WHERE (acker = %[1]d),
  bakery.hellos (node, id, table_name, pid) WHERE (node = %[1]d),
@@ -40,16 +41,18 @@ func (m *member) publish(ctx context.Context) error {
 	return m.exec(ctx, "create publication", "CREATE PUBLICATION bakery FOR TABLE "+tables+" WITH (publish = 'insert, update, delete')")
 }
 
-// link is the stream of rows from one node to another.
+// link is the logical replication of the bakery's rows in one direction between two nodes. It consists of a replication
+// slot on the node from and a subscription on the node to.
 type link struct {
 	from, to *member
-	name     string
-	timeout  time.Duration
-	recreate bool // Recreate the link even if its slot and subscription exist.
+	name     string        // The name of both the slot and the subscription.
+	timeout  time.Duration // Limits each wait, such as for the initial copy.
+	recreate bool          // Recreate the link even if its slot and subscription exist.
 }
 
-// ensure creates or repairs the link. It creates the slot and subscription, replaces a slot that has
-// lost its WAL, and resets the subscription's options. It can be rerun after a crash at any point.
+// ensure creates or repairs the link, without waiting until it streams. If the slot is healthy and the subscription
+// exists, it only resets the subscription's options. Otherwise, or if l.recreate is set, it drops what exists and
+// creates both again. It can be rerun after a crash at any point.
 func (l link) ensure(ctx context.Context) error {
 	slot, sub, err := l.state(ctx)
 	if err != nil {
@@ -78,10 +81,11 @@ func (l link) ensure(ctx context.Context) error {
 const (
 	slotMissing = "missing"
 	slotHealthy = "good"
-	slotLost    = "lost"
+	slotLost    = "lost" // PostgreSQL has invalidated the slot, for example by removing its WAL.
 )
 
-// state returns the state of the link's slot and subscription.
+// state reads the state of the link from both nodes. slot is slotMissing, slotHealthy or slotLost. A missing slot or
+// subscription is not an error.
 func (l link) state(ctx context.Context) (slot string, sub subscriptionState, err error) {
 	err = l.from.queryRow(ctx, "look for slot "+l.name, []any{&slot},
 		// PostgreSQL 17 added invalidation_reason. Reading it through JSON yields NULL before that.
@@ -98,7 +102,8 @@ func (l link) state(ctx context.Context) (slot string, sub subscriptionState, er
 	return slot, sub, err
 }
 
-// create creates the slot and the subscription.
+// create creates the link's slot on the sending node and its subscription on the receiving node. Neither may exist yet.
+// The receiver's old copies of the sender's rows are deleted, and the subscription copies the current rows.
 func (l link) create(ctx context.Context) error {
 	// Create the slot separately. If both nodes share a server, CREATE SUBSCRIPTION would deadlock.
 	err := l.from.exec(ctx, "create slot "+l.name, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", l.name)
@@ -120,8 +125,9 @@ func (l link) create(ctx context.Context) error {
 	return l.to.execUnlogged(ctx, "create subscription "+l.name, sql)
 }
 
-// resetOptions restores the options of an existing subscription. The origin must be "any", because
-// acks are written by the apply worker and would not replicate with "none".
+// resetOptions enables the link's existing subscription, and sets its connection string and options to the values that
+// the protocol needs. In particular, the origin must be "any": acks are written by the apply worker, and would not
+// replicate with "none".
 func (l link) resetOptions(ctx context.Context) error {
 	connection := fmt.Sprintf("ALTER SUBSCRIPTION %s CONNECTION %s", l.name, quoteLiteral(l.from.PeerDSN))
 	if err := l.to.execUnlogged(ctx, "update subscription "+l.name, connection); err != nil {
@@ -143,7 +149,8 @@ func (l link) resetOptions(ctx context.Context) error {
 	return nil
 }
 
-// waitReady waits until every table has been copied and is streaming.
+// waitReady waits until the link's subscription has copied every table and streams its changes. It fails after
+// l.timeout.
 func (l link) waitReady(ctx context.Context) error {
 	action := fmt.Sprintf("node %s receives the rows of node %s", l.to.Name, l.from.Name)
 	return poll(ctx, l.timeout, action, func(ctx context.Context) (bool, error) {
@@ -154,15 +161,16 @@ SELECT count(*) > 0 AND bool_and(t.srsubstate = 'r') FROM pg_subscription s JOIN
 	})
 }
 
-// subscriptionSQL restricts a query on the cluster-wide pg_subscription to the subscription named $1
-// in the current database.
+// subscriptionSQL replaces the %s in a query on pg_subscription with a WHERE clause that selects the subscription named
+// $1 in the current database. The name alone is not enough, because pg_subscription lists the subscriptions of all
+// databases of the server.
 func subscriptionSQL(query string) string {
 	const filter = "WHERE subname = $1 AND subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())"
 	return fmt.Sprintf(query, filter)
 }
 
-// deletePeerRows deletes the local copies of another node's rows. The row filters keep these deletes
-// from replicating.
+// deletePeerRows deletes m's copies of the claims, acks, hellos and answers of the node with the number other. It keeps
+// that node's registrations. The deletes do not replicate, because m publishes only its own rows.
 func (m *member) deletePeerRows(ctx context.Context, other int) error {
 	for _, sql := range []string{
 		"DELETE FROM bakery.claims WHERE node = $1", "DELETE FROM bakery.acks WHERE acker = $1",
@@ -185,8 +193,9 @@ func (m *member) dropSubscription(ctx context.Context, name string) error {
 	return nil
 }
 
-// dropSlot drops a slot if it exists. It first terminates the slot's WAL sender; the subscriber does
-// not reconnect until its retry interval has passed.
+// dropSlot drops the named replication slot on m, if it exists, and keeps trying for up to limit. A slot that is in use
+// cannot be dropped, so dropSlot first terminates its WAL sender. The subscriber reconnects only after its retry
+// interval, which leaves time for the drop.
 func (m *member) dropSlot(ctx context.Context, name string, limit time.Duration) error {
 	return poll(ctx, limit, fmt.Sprintf("slot %s on node %s is dropped", name, m.Name), func(ctx context.Context) (bool, error) {
 		var terminated, dropped int
@@ -213,7 +222,8 @@ func quoteLiteral(s string) string {
 // linkNamePattern matches the results of linkName for any mesh.
 const linkNamePattern = `^bakery_[a-z0-9_]+_[0-9]+_from_[0-9]+$`
 
-// linkName returns the name of node sub's subscription to node pub, which is also the slot's name.
+// linkName returns the name of the subscription of node number sub to node number pub, such as bakery_main_2_from_1.
+// The slot on pub that feeds the subscription has the same name.
 func linkName(mesh string, sub, pub int) string {
 	return fmt.Sprintf("bakery_%s_%d_from_%d", mesh, sub, pub)
 }
@@ -233,11 +243,13 @@ func ensureLinks(ctx context.Context, links []link) error {
 	return nil
 }
 
+// link returns the description of the link that sends the rows of the node from to the node to. It creates nothing.
 func (in *installer) link(from, to *member) link {
 	return link{from: from, to: to, name: linkName(in.Mesh, to.id, from.id), timeout: in.Timeout}
 }
 
-// describeRepair describes what ensure would do, or returns "" if the link needs no change.
+// describeRepair returns a sentence for the operator that says how ensure would repair the link, or "" if the link
+// needs no change. It only reads.
 func (l link) describeRepair(ctx context.Context) (string, error) {
 	slot, sub, err := l.state(ctx)
 	if err != nil {
@@ -278,8 +290,8 @@ func (l link) describeRepair(ctx context.Context) (string, error) {
 	return fmt.Sprintf("alter the subscription to node %s: %s", l.from.Name, strings.Join(fixes, ", ")), nil
 }
 
-// hasDifferentDSN reports whether the subscription stores a different connection string. It returns
-// false if the role cannot read the string.
+// hasDifferentDSN reports whether the link's subscription stores a connection string other than the sending node's
+// PeerDSN in the plan. It returns false if the role may not read the stored string.
 func (l link) hasDifferentDSN(ctx context.Context) (differs bool, err error) {
 	var canRead bool
 	err = l.to.queryRow(ctx, "read privileges", []any{&canRead}, "SELECT has_column_privilege('pg_subscription', 'subconninfo', 'SELECT')")

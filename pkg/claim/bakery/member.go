@@ -9,23 +9,24 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// member holds the connection to a node and the state last read from it.
+// member holds the session on one node of a plan, and the state that reload last read from it. The node need not belong
+// to a mesh yet; see the fields installed and joined.
 type member struct {
 	Node
 	conn *pgx.Conn
 
-	database   string // Distinguishes the database from all others, including its copies.
+	database   string // The server's start time and the database's name, which tell a database from its copies.
 	version    int    // server_version_num.
 	superuser  bool   // The installing role is a superuser; set by checkPrivileges.
 	installed  bool   // The bakery schema exists.
-	joined     bool   // The node has a number, a name and a state.
+	joined     bool   // The node has a row in bakery.self, although it may not be active yet.
 	mesh       string
-	id         int
-	state      string
-	memberName string // The name stored in bakery.self.
-	membership int64  // Membership version.
-	peers      map[int]string
-	window     time.Duration // Zero while the window is being changed.
+	id         int            // The node's number in its mesh.
+	state      string         // "joining", stateActive or stateLeaving.
+	memberName string         // The name stored in bakery.self, which may differ from the plan's Node.Name.
+	membership int64          // Membership version.
+	peers      map[int]string // The names of the other nodes, by number.
+	window     time.Duration  // Zero while the window is being changed.
 
 	schemaVersion int // Zero if the schema is not installed.
 }
@@ -36,12 +37,13 @@ const (
 	stateLeaving = "leaving"
 )
 
-// SearchPath is the search_path for all statements about claims. With any other schema in the path, a
-// role that can create a function, operator or type there could run code as the connecting role.
+// SearchPath is the PostgreSQL search_path that a session should set before it runs any statement about claims. With
+// any other schema in the path, a role that can create a function, operator or type there could run code as the
+// connecting role.
 const SearchPath = "pg_catalog, pg_temp"
 
-// disableTimeoutsSQL overrides role and database timeouts, because a session sits idle while other
-// nodes are being changed.
+// disableTimeoutsSQL turns off the session's statement, lock, transaction and idle timeouts, which the role or the
+// database may set. They could end a session that sits idle while other nodes are being changed.
 const disableTimeoutsSQL = `SELECT set_config(name, '0', false) FROM pg_settings
  WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')`
 
@@ -50,8 +52,9 @@ const disableTimeoutsSQL = `SELECT set_config(name, '0', false) FROM pg_settings
 // Without Spock, the setting has no effect.
 const disableDDLReplicationSQL = "SET spock.enable_ddl_replication = off"
 
-// connect opens a session and reads the node's state. It returns a *CheckError if access is denied,
-// or if the session is not dedicated.
+// connect opens a session on the node and reads the node's state. The caller must close the member. connect returns a
+// *CheckError if the role lacks access to the bakery's schema, or if the connection goes through a pooler and
+// n.SessionPooling is not set.
 func connect(ctx context.Context, n Node) (*member, error) {
 	conf, err := ParseDSN(n.DSN)
 	if err != nil {
@@ -74,13 +77,16 @@ func connect(ctx context.Context, n Node) (*member, error) {
 	return m, nil
 }
 
-// prepare configures the session. A transaction pooler would pass the settings on to other clients, and
-// run later statements without them.
+// prepare sets the session's search path, and turns off its timeouts and Spock's DDL replication.
+//
+// It first returns a *CheckError if the connection goes through a pooler that is not declared to run in session mode. A
+// transaction pooler would pass the settings on to other clients, and run later statements without them.
 func (m *member) prepare(ctx context.Context) error {
 	var pid uint32
 	if err := m.queryRow(ctx, "look for a pooler", []any{&pid}, "SELECT pg_catalog.pg_backend_pid()", pgx.QueryExecModeExec); err != nil {
 		return err
 	}
+	// A pooler announces a process ID of its own when the connection starts, instead of the server's.
 	if pid != m.conn.PgConn().PID() && !m.SessionPooling {
 		return &CheckError{Findings: []Finding{{Severity: Error, Code: "pooler", Node: m.Name,
 			Text:   "connection pooler detected; claims need a dedicated session",
@@ -96,6 +102,9 @@ func (m *member) close(ctx context.Context) {
 	_ = m.conn.Close(ctx)
 }
 
+// reload reads the node's current state into m: its server and schema versions, its identity in the mesh, its window
+// and its peers. A database without the schema, or without a node number, is not an error; m.installed or m.joined is
+// then false.
 func (m *member) reload(ctx context.Context) error {
 	const serverSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || ' ' || current_database(),
        current_setting('server_version_num')::int, to_regclass('bakery.self') IS NOT NULL`
@@ -140,6 +149,8 @@ func (m *member) reload(ctx context.Context) error {
 	return nil
 }
 
+// exec runs a statement on the node. action says what the statement does, such as "set the window", and appears in the
+// error along with the node's name.
 func (m *member) exec(ctx context.Context, action, sql string, args ...any) error {
 	if _, err := m.conn.Exec(ctx, sql, args...); err != nil {
 		return fmt.Errorf("%s on node %s: %w", action, m.Name, err)
@@ -147,8 +158,8 @@ func (m *member) exec(ctx context.Context, action, sql string, args ...any) erro
 	return nil
 }
 
-// execUnlogged runs a statement that contains a connection string. It disables server logging for
-// the statement if the role is allowed to.
+// execUnlogged is like exec, for a statement that contains a connection string. To keep the password out of the
+// server's log, it disables logging for the statement if the role is allowed to.
 func (m *member) execUnlogged(ctx context.Context, action, sql string) error {
 	const disableLoggingSQL = `SELECT set_config(name, value, true) FROM (VALUES ('log_statement', 'none'), ('log_min_error_statement', 'panic'),
   ('log_min_duration_statement', '-1'), ('log_min_duration_sample', '-1')) s (name, value) WHERE has_parameter_privilege(name, 'SET')`
@@ -165,6 +176,8 @@ func (m *member) execUnlogged(ctx context.Context, action, sql string) error {
 	return nil
 }
 
+// queryRow runs a query on the node and scans its first row into dest. action says what the query does, and appears in
+// the error along with the node's name. Without a row, the error wraps pgx.ErrNoRows.
 func (m *member) queryRow(ctx context.Context, action string, dest []any, sql string, args ...any) error {
 	if err := m.conn.QueryRow(ctx, sql, args...).Scan(dest...); err != nil {
 		return fmt.Errorf("%s on node %s: %w", action, m.Name, err)
@@ -172,8 +185,9 @@ func (m *member) queryRow(ctx context.Context, action string, dest []any, sql st
 	return nil
 }
 
-// poll calls done until it returns true or limit elapses. The limit does not interrupt a running
-// query, because that would close the session.
+// poll calls done every 50ms until it returns true. It returns an error if done fails, limit elapses or ctx ends.
+// action completes the phrase "wait until" in that error. The limit does not interrupt a running call of done, because
+// canceling a query would close the session.
 func poll(ctx context.Context, limit time.Duration, action string, done func(context.Context) (bool, error)) error {
 	deadline := time.After(limit)
 	tick := time.Tick(50 * time.Millisecond)

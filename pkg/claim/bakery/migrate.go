@@ -16,8 +16,9 @@ import (
 //go:embed sql
 var sqlFiles embed.FS
 
-// baseVersion is the version that sql/schema installs. Lower versions were used by development builds,
-// and are not reused so that such a database can never appear to be current.
+// baseVersion is the schema version of the first migration, which consists of the files in sql/schema. Development
+// builds used the lower versions. Those numbers are not reused, so that a database from such a build can never appear
+// to be current.
 const baseVersion = 12
 
 // Migration is one schema change. Migrations are numbered consecutively and never change once released.
@@ -59,7 +60,7 @@ func Migrations() ([]Migration, error) {
 	return steps, nil
 }
 
-// latestVersion returns the schema version that steps lead to.
+// latestVersion returns the schema version after all of steps have been applied, or 0 if there are none.
 func latestVersion(steps []Migration) int {
 	if len(steps) == 0 {
 		return 0
@@ -70,8 +71,9 @@ func latestVersion(steps []Migration) int {
 // ErrNewerSchema means that the schema was installed by a newer version of compactor.
 var ErrNewerSchema = errors.New("the schema was installed by a newer compactor")
 
-// checkUpgradable returns an error if steps cannot be applied to a schema of the given version.
-// Version 0 means that there is no schema.
+// checkUpgradable returns an error if the migrations in steps cannot be applied to a schema of the given version. The
+// schema is then either newer than the last migration (ErrNewerSchema), or from a development build. Version 0 means
+// that there is no schema, and is accepted.
 func checkUpgradable(version int, steps []Migration) error {
 	if latest := latestVersion(steps); version > latest {
 		return fmt.Errorf("schema version %d, this compactor supports version %d: %w", version, latest, ErrNewerSchema)
@@ -79,7 +81,8 @@ func checkUpgradable(version int, steps []Migration) error {
 	return checkNotObsolete(version)
 }
 
-// checkNotObsolete returns an error if a schema version precedes the first migration.
+// checkNotObsolete returns an error if a schema version is below baseVersion. Such a schema is from a development build
+// and cannot be upgraded. Version 0 means that there is no schema, and is accepted.
 func checkNotObsolete(version int) error {
 	if version > 0 && version < baseVersion {
 		return fmt.Errorf("schema version %d is from a development build and cannot be upgraded; "+
@@ -88,10 +91,12 @@ func checkNotObsolete(version int) error {
 	return nil
 }
 
-// Migrate creates the roles and applies the pending steps in one transaction. It returns the schema
-// versions before and after. It is idempotent and safe to run concurrently. Open claims stay valid,
-// but may block until the transaction ends. If Spock replicates the database, turn
-// spock.enable_ddl_replication off in the session first, as [Install] does.
+// Migrate creates or upgrades the bakery's schema in one database. In one transaction, it creates the roles and applies
+// those of steps that the database lacks. steps is normally the result of [Migrations]. Migrate returns the schema
+// versions before and after, where 0 means that there was no schema.
+//
+// Migrate is idempotent and safe to run concurrently. Open claims stay valid, but may block until the transaction ends.
+// If Spock replicates the database, turn spock.enable_ddl_replication off in the session first, as [Install] does.
 func Migrate(ctx context.Context, conn *pgx.Conn, steps []Migration) (from, to int, err error) {
 	roles, err := sqlFiles.ReadFile("sql/roles.sql")
 	if err != nil {
@@ -114,7 +119,8 @@ func Migrate(ctx context.Context, conn *pgx.Conn, steps []Migration) (from, to i
 	return from, to, nil
 }
 
-// applyMigrations applies the pending steps as bakery_owner, so that this role owns every object.
+// applyMigrations applies and records those of steps that are newer than the database's schema, and returns the schema
+// versions before and after. It switches the transaction to the role bakery_owner, so that this role owns every object.
 func applyMigrations(ctx context.Context, tx pgx.Tx, steps []Migration) (from, to int, err error) {
 	const table = `SET LOCAL ROLE bakery_owner;
 CREATE TABLE IF NOT EXISTS bakery.migrations (

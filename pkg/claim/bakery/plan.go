@@ -12,30 +12,33 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Node specifies one member of a mesh.
+// Node gives the name and the connection strings of one node of a mesh. A node is a PostgreSQL database.
 type Node struct {
 	// Name is the node's display name. It must be unique in the mesh.
 	Name string
 	// DSN is the connection string used to install and administer the node.
 	DSN string
-	// PeerDSN is the connection string that the other nodes use; default DSN. Its role needs LOGIN
-	// and REPLICATION, and Install grants it access to the published tables. The peers store the
-	// string, including any password, in pg_subscription, where only superusers can read it.
+	// PeerDSN is the connection string with which the other nodes subscribe to this node. The default is DSN. Its role
+	// needs LOGIN and REPLICATION, and Install grants it access to the published tables. The peers store the string,
+	// including any password, in pg_subscription, where only superusers can read it.
 	PeerDSN string
-	// SessionPooling declares that a pooler at DSN runs in session mode. By default a pooler is rejected.
+	// SessionPooling declares that DSN leads to a connection pooler that runs in session mode. By default, any pooler
+	// is rejected, because claims need a dedicated session.
 	SessionPooling bool
 }
 
-// Plan describes a whole mesh. Nodes that are not yet members are added in the given order.
+// Plan describes a whole mesh, for [Install] or [Remove]. Install adds the nodes that are not yet members in the given
+// order.
 type Plan struct {
 	// Mesh names the mesh; default "main". Nodes of different meshes never join.
 	Mesh string
 	// Nodes lists all nodes of the mesh, including the current members.
 	Nodes []Node
-	// Window is how long a node must be silent before writers may skip it. Their leases last half as
-	// long. The minimum is 1s. Zero keeps the mesh's window, or selects 20s for a new mesh.
+	// Window is how long a node must be silent before the other nodes may grant claims without it. A writer's lease
+	// lasts half as long. The minimum is 1s. Zero keeps the mesh's window, or selects 20s for a new mesh.
 	Window time.Duration
-	// Timeout bounds each wait for a node or for the membership claim; default 1m.
+	// Timeout limits each wait, such as for a node's replication to start or for another membership change to end. The
+	// default is one minute.
 	Timeout time.Duration
 	// Logger receives one entry per change. The zero value logs nothing.
 	Logger zerolog.Logger
@@ -54,6 +57,8 @@ var (
 	nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,39}$`)
 )
 
+// withDefaults returns a copy of the plan with its defaults filled in, and an ErrInvalidPlan if the plan is invalid. A
+// zero Window stays zero, because its default depends on the mesh.
 func (p Plan) withDefaults() (Plan, error) {
 	p.Mesh = cmp.Or(p.Mesh, "main")
 	p.Timeout = cmp.Or(p.Timeout, defaultTimeout)
@@ -72,7 +77,8 @@ func (p Plan) withDefaults() (Plan, error) {
 	return p, p.validate()
 }
 
-// validate reports all violations at once, without any I/O.
+// validate checks the plan's names, window and connection strings without contacting a node. It returns one
+// ErrInvalidPlan that lists all violations.
 func (p Plan) validate() error {
 	var problems []error
 	add := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }

@@ -8,18 +8,21 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// privileges describes what the installing role is allowed to do.
+// privileges describes what the role that runs Install is allowed to do on one node.
 type privileges struct {
+	// canSubscribe, canCreate and canReplicate are true if the role can create subscriptions, objects in the database,
+	// and replication slots.
 	superuser, canSubscribe, canCreate, canReplicate bool
 	// canOwn is true if the role can act as bakery_owner, or can create or grant itself that role.
 	canOwn bool
-	// canReadStats is true if bakery_owner can read the heartbeats, or can be granted access.
+	// canReadStats is true if bakery_owner has pg_read_all_stats, or if the role can grant it. The protocol needs that
+	// privilege to see whether the peers are alive.
 	canReadStats bool
 	// otherOwner names a role that owns the publication or a subscription and whose privileges the
 	// installing role lacks. It is empty if there is none.
 	otherOwner string
-	standby    bool
-	role, db   string
+	standby    bool   // The server is in recovery.
+	role, db   string // The current role and database, quoted for use in SQL.
 }
 
 // privilegesSQL reads the current role's privileges. CREATEROLE is unnecessary if the bakery roles
@@ -40,7 +43,9 @@ SELECT r.rolsuper, CASE WHEN to_regrole('pg_create_subscription') IS NULL THEN r
        pg_is_in_recovery(), quote_ident(current_user), quote_ident(current_database())
   FROM pg_roles r WHERE r.rolname = current_user`
 
-// checkPrivileges checks that the installing and replication roles have the privileges they need.
+// checkPrivileges returns a finding for each privilege that a role lacks on the node. It checks the role that runs
+// Install, and the role with which the peers connect. It also reports a server that is too old or a standby, and sets
+// m.superuser.
 func (m *member) checkPrivileges(ctx context.Context) ([]Finding, error) {
 	var r privileges
 	err := m.queryRow(ctx, "read privileges", []any{&r.superuser, &r.canSubscribe, &r.canCreate, &r.canReplicate, &r.canOwn, &r.canReadStats, &r.otherOwner, &r.standby, &r.role, &r.db}, privilegesSQL)
@@ -70,7 +75,8 @@ func (m *member) checkPrivileges(ctx context.Context) ([]Finding, error) {
 	return findings, nil
 }
 
-// missing returns a finding for each unmet requirement, with the statement that fixes it.
+// missing returns a finding for each requirement of Install that the role or its server does not meet, with the
+// statement that fixes it. version is the server_version_num. The caller sets the findings' Node and Severity.
 func (p privileges) missing(version int) []Finding {
 	var findings []Finding
 	add := func(code, message, remedy string) {
@@ -111,8 +117,9 @@ func (p privileges) missing(version int) []Finding {
 	return findings
 }
 
-// checkLinkPasswords finds connection strings that PostgreSQL would reject. A subscription owned by
-// a non-superuser needs a password in the string itself.
+// checkLinkPasswords returns a finding for each subscription that PostgreSQL would reject for lack of a password. If
+// the subscription's owner is not a superuser, the peer's connection string must itself contain the password.
+// checkPrivileges must have run on every node, because it finds out who is a superuser.
 func (in *installer) checkLinkPasswords() []Finding {
 	var findings []Finding
 	for _, to := range in.members {
@@ -127,7 +134,8 @@ func (in *installer) checkLinkPasswords() []Finding {
 	return findings
 }
 
-// grantReplicationAccess grants the replication role read access to the published tables.
+// grantReplicationAccess lets the role with which the peers connect to m read the published tables. That role is the
+// user in m.PeerDSN. It does nothing if PeerDSN names no user, or if the role already has access.
 func (m *member) grantReplicationAccess(ctx context.Context) error {
 	user := dsnUser(m.PeerDSN)
 	if user == "" {
@@ -146,7 +154,8 @@ SELECT CASE WHEN NOT has_schema_privilege(r.oid, 'bakery', 'USAGE') OR EXISTS (
 	return m.exec(ctx, "grant the published tables to role "+user, sql)
 }
 
-// classifyDenied converts a permission error into a *CheckError.
+// classifyDenied converts PostgreSQL's permission error into a *CheckError that advises granting bakery_owner to the
+// connecting role. It returns any other error unchanged.
 func (m *member) classifyDenied(err error) error {
 	var pgErr *pgconn.PgError
 	if !errors.As(err, &pgErr) || pgErr.Code != "42501" {

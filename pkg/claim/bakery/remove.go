@@ -10,9 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Remove removes the named node from the mesh. The plan must list the remaining members, and also
-// the leaving node if it is reachable. By omitting it, the caller asserts that the node is down and
-// will be uninstalled before it returns. Any claim that it holds becomes void.
+// Remove removes the named node from the mesh. The plan must list the remaining members, and also the leaving node if
+// it is reachable. By omitting the leaving node, the caller asserts that the node is down and will be uninstalled
+// before it is used again. Any claim that the omitted node holds becomes void.
 //
 // Remove waits for the node's claims to end, removes it from every peer list and drops its links.
 // The first remaining member inherits its registrations. Remove is safe to retry after any error.
@@ -21,12 +21,13 @@ func Remove(ctx context.Context, plan Plan, name string) (*Report, error) {
 	return report, err
 }
 
-// PreviewRemoval is a dry run of Remove. It returns the planned changes, or the same errors.
+// PreviewRemoval is a dry run of [Remove]. It runs the same checks, and returns the changes that Remove would make.
 func PreviewRemoval(ctx context.Context, plan Plan, name string) ([]Change, error) {
 	changes, _, err := remove(ctx, plan, name, true)
 	return changes, err
 }
 
+// remove implements Remove and, if dryRun is set, PreviewRemoval. It returns the changes that it made or would make.
 func remove(ctx context.Context, plan Plan, name string, dryRun bool) ([]Change, *Report, error) {
 	in, err := newInstaller(ctx, plan)
 	if err != nil {
@@ -40,7 +41,8 @@ func remove(ctx context.Context, plan Plan, name string, dryRun bool) ([]Change,
 		return nil, nil, fmt.Errorf("remove node %s: %w: %w", name, ErrInvalidPlan, err)
 	}
 
-	// The membership claim needs every node's ack, so it cannot be acquired if the node is down.
+	// Exclude other membership changes if the leaving node is reachable. If it is down, go without the membership
+	// claim, which needs every node's ack.
 	if leaving != nil && !dryRun {
 		release, err := in.claimMembership(ctx, remaining[0])
 		if err != nil {
@@ -62,7 +64,9 @@ func remove(ctx context.Context, plan Plan, name string, dryRun bool) ([]Change,
 	return changesOf(actions), &in.report, nil
 }
 
-// findLeavingID returns the leaving node's number and checks that the plan lists all other members.
+// findLeavingID returns the node number of the node with the given name, which is to be removed. It reads the number
+// from the remaining nodes, because the leaving node may be down. It returns an error unless remaining consists of
+// active members and includes all members other than the leaving node.
 func (in *installer) findLeavingID(ctx context.Context, name string, remaining []*member) (int, error) {
 	if len(remaining) == 0 {
 		return 0, errors.New("no member would remain; uninstall the node instead")
@@ -87,7 +91,8 @@ func (in *installer) findLeavingID(ctx context.Context, name string, remaining [
 		}
 	}
 
-	// An interrupted removal may have left only the node's links.
+	// An interrupted removal may have deleted the node from all peer lists, but left its links. Their names contain its
+	// number.
 	for _, m := range remaining {
 		if id != 0 {
 			break
@@ -103,7 +108,8 @@ func (in *installer) findLeavingID(ctx context.Context, name string, remaining [
 	return id, nil
 }
 
-// formerPeer returns the number of a node that still has links but is no longer a peer, or 0.
+// formerPeer returns the number of a node for which m still has a subscription or a slot, although the node is no
+// longer in m's peer list. An interrupted removal leaves that state. It returns 0 if there is no such node.
 func (m *member) formerPeer(ctx context.Context) (id int, err error) {
 	err = m.queryRow(ctx, "look for links without a peer", []any{&id}, `
 SELECT coalesce(min(n), 0) FROM (
@@ -114,7 +120,14 @@ SELECT coalesce(min(n), 0) FROM (
 	return id, err
 }
 
-// planRemoval removes the node with the given name and number from the other members.
+// planRemoval returns the actions that remove the node with the given name and number from the mesh, and records the
+// new membership version in in.report. The actions run in this order:
+//
+//  1. The leaving node stops accepting claims, and its existing claims end.
+//  2. The other nodes delete it from their peer lists, and then drop their side of its links.
+//  3. The leaving node drops its side of the links.
+//
+// If the plan omits the leaving node because it is down, only the second step runs.
 func (in *installer) planRemoval(ctx context.Context, name string, id int) (actions []action, _ error) {
 	leaving, remaining := in.splitLeaving(name)
 	successor := remaining[0]
@@ -145,7 +158,8 @@ func (in *installer) planRemoval(ctx context.Context, name string, id int) (acti
 		return nil
 	}}
 
-	// All members get the highest version. Those that an interrupted run has updated already have it.
+	// Compute the new membership version, which detach reads when it runs. A member that still lists the node needs its
+	// version plus one. A member that an interrupted removal has updated already has the new version.
 	for _, m := range remaining {
 		if err := m.reload(ctx); err != nil {
 			return nil, err
@@ -195,8 +209,9 @@ func (in *installer) drain(ctx context.Context, leaving *member) error {
 	})
 }
 
-// removePeer atomically removes a node from m's peer list and sets the membership version. The
-// successor takes over the node's registrations, because only members' rows are published.
+// removePeer deletes the node with the number id from m's peer list and sets m's membership version, in one
+// transaction. It also reassigns m's copies of that node's registrations to the node with the number successor, because
+// only the rows of members are published.
 func (in *installer) removePeer(ctx context.Context, m *member, id, successor int, version int64) error {
 	err := pgx.BeginFunc(ctx, m.conn, func(pgx.Tx) error {
 		for _, change := range []struct {
@@ -220,7 +235,9 @@ func (in *installer) removePeer(ctx context.Context, m *member, id, successor in
 	return nil
 }
 
-// dropLinks drops m's side of both links to a node, and m's copies of that node's rows.
+// dropLinks disconnects m from the node with the number id. It drops m's subscription to that node and the slot that
+// feeds that node, and deletes m's copies of that node's protocol rows. It does not contact the other node, which may
+// be down.
 func (in *installer) dropLinks(ctx context.Context, m *member, id int) error {
 	name := linkName(in.Mesh, m.id, id)
 	if sub, err := m.subscriptionState(ctx, name); err != nil {
@@ -243,11 +260,12 @@ var ErrStillMember = errors.New("the node is still a member of a multi-node mesh
 // keeps the roles, which other databases may use. It does nothing if the schema is absent, and is
 // safe to retry after any error.
 //
-// It returns ErrStillMember if the node has peers, unless force is set. After a forced uninstall, the
-// peers wait for the node's acks until it is removed from the mesh.
+// It returns ErrStillMember if the node has peers, unless force is set. After a forced uninstall, the peers wait for
+// the node's acks until [Remove] takes it out of the mesh.
 //
-// If the node had peers, the mesh may live on. Uninstall then leaves the empty schema bakery_removed,
-// which keeps claim mode auto from selecting an advisory lock that the mesh's writers do not take.
+// If the node had peers, the mesh may live on. Uninstall then leaves the empty schema bakery_removed as a marker.
+// Without it, a writer in claim mode auto would fall back to an advisory lock on this database, which the mesh's
+// writers do not take.
 func Uninstall(ctx context.Context, n Node, force bool) error {
 	m, err := connect(ctx, n)
 	if err != nil {
@@ -303,7 +321,8 @@ SELECT ARRAY(SELECT subname::text FROM pg_subscription
 	return nil
 }
 
-// splitLeaving returns the named node, or nil if it is not in the plan, and the remaining nodes.
+// splitLeaving divides the plan's nodes into the node with the given name and all others. leaving is nil if the plan
+// does not list that node.
 func (in *installer) splitLeaving(name string) (leaving *member, remaining []*member) {
 	if i := slices.IndexFunc(in.members, func(m *member) bool { return m.Name == name }); i >= 0 {
 		leaving = in.members[i]

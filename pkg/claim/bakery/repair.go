@@ -4,11 +4,12 @@ import (
 	"context"
 )
 
-// missingPeer records that peer lists node as a peer, but node does not list peer.
+// missingPeer is a one-sided entry in the peer lists: the peer list of node lacks peer, although the list of peer has
+// node.
 type missingPeer struct{ node, peer *member }
 
-// findMissingPeers finds one-sided peer relationships. They arise when a node is restored from a
-// backup taken before the peer joined.
+// findMissingPeers returns each pair of members in which one lists the other as a peer, but not the reverse. That
+// happens when a node is restored from a backup that was taken before the peer joined.
 func findMissingPeers(members []*member) (pairs []missingPeer) {
 	for _, m := range members {
 		for _, peer := range members {
@@ -21,7 +22,9 @@ func findMissingPeers(members []*member) (pairs []missingPeer) {
 	return pairs
 }
 
-// planRepair restores the members' window, peer lists, publications and links.
+// planRepair returns the actions that bring the active members into the state that the plan describes: their window,
+// peer lists, publications and links, in that order. A healthy mesh also gets actions, but they list no changes.
+// planRepair records the changes in in.report.Changed.
 func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 	members, _ := in.splitActive()
 
@@ -34,6 +37,7 @@ func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 	}
 	actions := []action{window}
 
+	// A node that was restored from a backup must require the acks of the peers that have joined since.
 	for _, pair := range findMissingPeers(members) {
 		admit := action{run: func(ctx context.Context) error {
 			if err := in.admitPeer(ctx, pair.node, pair.peer, max(pair.node.membership, pair.peer.membership)); err != nil {
@@ -58,6 +62,7 @@ func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 		actions = append(actions, publish)
 	}
 
+	// The links follow the publications, which their subscriptions read.
 	links, err := in.planLinks(ctx, members)
 	if err != nil {
 		return nil, err
@@ -83,11 +88,12 @@ func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 	return actions, nil
 }
 
-// planLinks returns the links between members in the order in which to repair them.
+// planLinks returns the links between all members, in both directions, in the order in which to repair them.
 //
-// A node that lacks the slot for a peer's subscription is a restored backup or a promoted standby.
-// Its peers' slots have advanced past rows that it never received, so its incoming links must be
-// recreated. They come first, so that an interrupted run still finds the slot missing.
+// A node that lacks the slot for a peer's existing subscription is a restored backup or a promoted standby. Its peers'
+// slots have advanced past rows that it never received, so the links to that node are marked to be recreated. They come
+// first, because the missing slot is the evidence: if the node's outgoing links were repaired first and the run were
+// interrupted, the next run could not tell that the node was restored.
 func (in *installer) planLinks(ctx context.Context, members []*member) ([]link, error) {
 	var links []link
 	restored := map[*member]bool{}

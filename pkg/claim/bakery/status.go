@@ -9,32 +9,38 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Claim is a claim as seen by the queried node.
+// Claim describes a writer that holds or waits for the claim on a table, as [Status] reports it. The claims of other
+// nodes appear as far as they have replicated to the queried node.
 type Claim struct {
+	// Table is the claim key of the table, and Ticket the claim's place in the order: the lowest ticket goes first.
+	// Node is the name of the node to which the writer is connected.
 	Table  string `json:"table"`
 	Ticket int64  `json:"ticket"`
 	Node   string `json:"node"`
 	// Entered is true if the claim is held, and false if it is waiting.
-	Entered bool   `json:"entered"`
-	Holder  string `json:"holder"`
-	Pid     int    `json:"pid"`
+	Entered bool `json:"entered"`
+	// Holder is the name that the writer gave itself, and Pid the process ID of its PostgreSQL session.
+	Holder string `json:"holder"`
+	Pid    int    `json:"pid"`
 	// Age is the time since the claim was inserted, and HeldFor the time since it was granted. Both
 	// use the queried node's clock, so they include clock skew for the claims of other nodes.
 	Age     time.Duration `json:"age_ns"`
 	HeldFor time.Duration `json:"held_for_ns"`
-	// Orphan is true if no session owns the claim. It is set only for the queried node's claims.
+	// Orphan is true if the claim is left over from a session that no longer owns it, as after a writer was killed. It
+	// is set only for the queried node's own claims.
 	Orphan bool `json:"orphan"`
-	// Missing lists the acks that have not reached the queried node.
+	// Missing has an entry for each node whose ack (consent) to the claim has not reached the queried node.
 	Missing []MissingAck `json:"missing_acks,omitempty"`
 }
 
-// MissingAck is an ack that a claim waits for.
+// MissingAck describes a peer that has not yet consented to a claim, and the reason as far as it is known.
 type MissingAck struct {
 	Node string `json:"node"`
-	// BlockingTicket is the ticket of the node's earlier claim. If it is zero, no such claim is known, and
-	// the node is slow or unreachable.
-	BlockingTicket int64  `json:"behind,omitempty"`
-	Holder         string `json:"holder,omitempty"`
+	// BlockingTicket is the ticket of an earlier claim on that peer, because of which the peer withholds its ack. If it
+	// is zero, no such claim is known, and the peer is slow or unreachable.
+	BlockingTicket int64 `json:"behind,omitempty"`
+	// Holder is the name of the writer that has BlockingTicket.
+	Holder string `json:"holder,omitempty"`
 	// Disconnected is true if the node is not replicating from the claim's node. It is set only for the
 	// queried node's claims.
 	Disconnected bool `json:"away,omitempty"`
@@ -54,8 +60,9 @@ func (a MissingAck) Reason() string {
 	}
 }
 
-// Status lists the claims on a table, or on all tables if table is empty. Held claims come first,
-// then waiting claims in ticket order. It is read-only and requires the bakery_writer role.
+// Status lists the claims that the node of conn knows for a table, which is given by its claim key, or for all tables
+// if table is empty. Within each table, held claims come first, then waiting claims in ticket order. It is read-only
+// and requires the bakery_writer role.
 func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) {
 	rows, _ := conn.Query(ctx, `SELECT s.table_name, s.ticket, s.node_name, s.state = 'entered', s.holder, s.pid,
        extract(epoch FROM clock_timestamp() - s.claimed_at)::float8,
@@ -86,7 +93,9 @@ func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) 
 	return claims, nil
 }
 
-// explainMissingAcks finds, for each named node, the earlier claim that blocks claims[i].
+// explainMissingAcks returns a MissingAck for each node in names, which are the nodes that have not acked claims[i]. If
+// such a node has a claim on the same table that is held or has a lower ticket, that claim is given as the reason.
+// disconnected names the nodes that are not replicating from the queried node.
 func explainMissingAcks(claims []Claim, i int, names, disconnected []string) []MissingAck {
 	var acks []MissingAck
 	for _, name := range names {
@@ -106,9 +115,11 @@ func explainMissingAcks(claims []Claim, i int, names, disconnected []string) []M
 // seconds converts seconds to a duration. It clamps negative values, caused by clock skew, to zero.
 func seconds(s float64) time.Duration { return max(0, time.Duration(s*float64(time.Second))) }
 
-// ForceRelease deletes a claim of this node, even if it is in use, and reports whether it existed.
-// A live holder detects the loss at its next check. A commit that it has already sent may conflict
-// with another writer's. ForceRelease requires the bakery_owner role.
+// ForceRelease deletes the claim with the given ticket, even if it is in use, and reports whether it existed. It finds
+// only claims that were made on the node of conn, and requires the bakery_owner role.
+//
+// A live holder detects the loss at its next check. A commit that the holder has already sent may conflict with another
+// writer's.
 func ForceRelease(ctx context.Context, conn *pgx.Conn, ticket int64) (found bool, err error) {
 	if err := conn.QueryRow(ctx, "SELECT bakery.release_force($1)", ticket).Scan(&found); err != nil {
 		return false, fmt.Errorf("release ticket %d: %w", ticket, err)

@@ -13,8 +13,11 @@ import (
 // defaultWindow is the window of a new mesh unless Plan.Window is set.
 const defaultWindow = 20 * time.Second
 
-// checkWindow resolves in.Window. It rejects a change while an affected node has a claim, because
-// the claim's lease depends on the old value.
+// checkWindow determines the window that the mesh will have, and stores it in in.Window and in the report. If the plan
+// sets none, that is the window of the active nodes, which must agree, or the default for a new mesh.
+//
+// It returns a *CheckError if a node whose window would change has a claim, because the claim's lease depends on the
+// old value.
 func (in *installer) checkWindow(ctx context.Context) error {
 	active, _ := in.splitActive()
 	if in.Window == 0 {
@@ -36,7 +39,8 @@ func (in *installer) checkWindow(ctx context.Context) error {
 	return nil
 }
 
-// outdated returns the members that accept claims with a window other than the plan's.
+// outdated returns those of members whose window differs from the plan's. It omits a node whose window has been
+// cleared, because such a node accepts no claims.
 func (in *installer) outdated(members []*member) (found []*member) {
 	for _, m := range members {
 		if m.window != 0 && m.window != in.Window {
@@ -58,9 +62,12 @@ func (m *member) checkIdle(ctx context.Context) error {
 		Remedy: "stop the writers that compactor claim list shows, or unset claim.window."}}}
 }
 
-// changeWindow gives the members the plan's window. It clears every other window before it sets the
-// first, and a node without a window accepts no claim. Two claims therefore never have different
-// windows, even if the change is interrupted.
+// changeWindow sets the window of all members to the plan's. It first clears the window on every node that has a
+// different one, which makes that node reject claims. Only then does it set the new window. Two claims therefore never
+// have different windows, even if the change is interrupted.
+//
+// If a window cannot be cleared, for example because the node has a claim, changeWindow restores the windows that it
+// has cleared and returns the error.
 func (in *installer) changeWindow(ctx context.Context, members []*member) error {
 	outdated := in.outdated(members)
 	for i, m := range outdated {
@@ -87,7 +94,9 @@ func (in *installer) changeWindow(ctx context.Context, members []*member) error 
 	return nil
 }
 
-// clearWindow makes an idle node reject claims. The table lock excludes a concurrent claim.
+// clearWindow removes the node's window, so that the node rejects claims until setWindow is called. It returns a
+// *CheckError instead if the node has a claim. It locks the table of claims, so that no claim can start between that
+// check and the change.
 func (m *member) clearWindow(ctx context.Context) error {
 	return pgx.BeginFunc(ctx, m.conn, func(pgx.Tx) error { //nolint:wrapcheck // The statements name the node.
 		if err := m.exec(ctx, "lock the claims", "LOCK bakery.claims IN SHARE MODE"); err != nil {

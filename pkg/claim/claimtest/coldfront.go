@@ -71,8 +71,8 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	return c
 }
 
-// Grants returns the privileges that the ColdFront guide lists for this kind of installation, each as the SQL
-// between GRANT and TO.
+// Grants returns the privileges that a role needs to use this installation, as the ColdFront guide lists them. Each is
+// the SQL between GRANT and TO, such as "USAGE ON SCHEMA coldfront".
 func (c *ColdFront) Grants() []string {
 	grants := []string{"USAGE ON SCHEMA coldfront", "SELECT ON coldfront.tiered_views, coldfront.storage_secret"}
 	if c.peer != nil {
@@ -126,7 +126,7 @@ func (c *ColdFront) Register(tb testing.TB, schema, name, ref string) {
 	}
 }
 
-// Configure sets the catalog and the object store.
+// Configure stores which catalog and object store the fake ColdFront uses, as claim.ReadColdFrontSettings reads them.
 func (c *ColdFront) Configure(tb testing.TB, catalogURI, warehouse string, s3 S3) {
 	tb.Helper()
 	c.Set(tb, "coldfront.lakekeeper_endpoint", catalogURI)
@@ -144,7 +144,8 @@ func (c *ColdFront) Configure(tb testing.TB, catalogURI, warehouse string, s3 S3
 // S3 is an object store with static credentials. Endpoint is a host and port.
 type S3 struct{ Endpoint, Region, KeyID, Secret string }
 
-// Claims returns the tickets that node 1 has for the table ref, in ascending order.
+// Claims returns the tickets in node 1's copy of coldfront.claims for the table ref, in ascending order. They include
+// the claims of node 2 that have replicated.
 func (c *ColdFront) Claims(tb testing.TB, ref string) []int64 {
 	tb.Helper()
 	conn := c.connect(tb)
@@ -168,7 +169,9 @@ func (c *ColdFront) connect(tb testing.TB) *pgx.Conn {
 	return conn
 }
 
-// serve simulates node 2 and the extension's end-of-transaction callback.
+// serve reacts to node 1's notifications until the test ends. For a new claim, it lets the simulated node 2 send its
+// acknowledgment. For a granted claim, it arranges the release at the end of the transaction, as the real extension's
+// callback does.
 func (c *ColdFront) serve(listener *pgx.Conn) {
 	defer closeConn(listener)
 	defer c.peer.close()
@@ -188,7 +191,8 @@ func (c *ColdFront) serve(listener *pgx.Conn) {
 	}
 }
 
-// releaseAtTransactionEnd deletes the claim once the transaction that took it has ended.
+// releaseAtTransactionEnd waits until the transaction that was granted the ticket has ended, and then deletes the
+// claim. That transaction holds an advisory lock on the negated ticket, so waiting for the lock detects its end.
 func (c *ColdFront) releaseAtTransactionEnd(ticket string) {
 	conn, err := pgx.Connect(c.ctx, c.dsn)
 	if err != nil {

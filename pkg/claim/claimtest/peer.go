@@ -11,32 +11,34 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// SkipAfter is how long node 1 must be stalled before the writers on node 2 skip it. It is the default of
-// coldfront.peer_alive_window_ms.
+// SkipAfter is how long node 1 must be stalled before the writers on node 2 take claims without its consent. It is the
+// default of coldfront.peer_alive_window_ms.
 const SkipAfter = 10 * time.Second
 
-// peerPollInterval is how often a waiting writer on node 2 checks whether it may enter.
+// peerPollInterval is how often a waiting writer on node 2 checks whether its claim can be granted.
 const peerPollInterval = 5 * time.Millisecond
 
-// peer is the simulated node 2. It sees the rows of node 1 at once. Its own changes reach node 1 in order, but
-// not while node 1 is stalled. Except for do and close, its methods must be called through do.
+// peer is the simulated node 2 of a fake ColdFront mesh. It sees the rows of node 1 at once. Its own changes reach node
+// 1 in order, but not while node 1 is stalled. Except for do and close, its methods must be called through do, which
+// holds the mutex.
 type peer struct {
 	mu     sync.Mutex
 	conn   *pgx.Conn               // to node 1
-	claims map[string][]*peerClaim // by reference, in ticket order
+	claims map[string][]*peerClaim // of node 2's writers, by table, in ticket order
 
-	stalledAt time.Time // zero while node 1 applies changes
-	unapplied pgx.Batch
+	stalledAt time.Time // when node 1 stopped applying changes; zero while it applies them
+	unapplied pgx.Batch // changes of node 2 that have not reached node 1 yet
 }
 
 // peerClaim is the claim of a writer on node 2.
 type peerClaim struct {
 	ticket     int64
-	hasEntered bool
+	hasEntered bool // the claim has been granted
 }
 
-// ClaimOnPeer inserts a claim for a writer on node 2 and returns its ticket, without waiting. That writer holds the
-// table unless node 1 has an earlier claim. Its arrival removes node 1's abandoned claims on the table.
+// ClaimOnPeer inserts a claim on the table ref for a writer on node 2, and returns its ticket without waiting. That
+// writer holds the table unless node 1 has an earlier claim. When the claim reaches node 1, it removes the claims on
+// the table that ended sessions have left there.
 func (c *ColdFront) ClaimOnPeer(tb testing.TB, ref string) int64 {
 	tb.Helper()
 	return c.claimOnPeer(tb, ref).ticket
@@ -94,6 +96,7 @@ func (c *ColdFront) onPeer(tb testing.TB, action func() error) {
 	}
 }
 
+// do runs action with exclusive access to the state of node 2.
 func (p *peer) do(action func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,11 +109,13 @@ func (p *peer) close() {
 	closeConn(p.conn)
 }
 
-// removeAbandonedSQL deletes node 1's claims on the table $1 if no session on that node has its lock.
+// removeAbandonedSQL deletes node 1's claims on the table $1 if their writers are gone, which shows in that no session
+// on node 1 holds the table's advisory lock.
 const removeAbandonedSQL = `DELETE FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 1
    AND pg_try_advisory_xact_lock(hashtext('coldfront_iceberg:' || $1))`
 
-// claim draws the ticket of a new claim.
+// claim queues a writer of node 2 for the table ref. It draws a ticket, stores it in claim, and sends the claim row to
+// node 1.
 func (p *peer) claim(ctx context.Context, ref string, claim *peerClaim) error {
 	if err := p.conn.QueryRow(ctx, "SELECT snowflake.mint(2)").Scan(&claim.ticket); err != nil {
 		return fmt.Errorf("draw a ticket for %s: %w", ref, err)
@@ -122,7 +127,8 @@ func (p *peer) claim(ctx context.Context, ref string, claim *peerClaim) error {
 	return p.replicate(ctx)
 }
 
-// tryEnter grants the claim if it is the first on node 2, and node 1 either consents or is skipped.
+// tryEnter checks once whether a claim of node 2 can be granted, and sets claim.hasEntered if so. The claim must be the
+// first on node 2. Node 1 must have no earlier claim, or have been stalled for SkipAfter.
 func (p *peer) tryEnter(ctx context.Context, ref string, claim *peerClaim) error {
 	if p.claims[ref][0] != claim {
 		return nil
@@ -142,7 +148,7 @@ func (p *peer) tryEnter(ctx context.Context, ref string, claim *peerClaim) error
 	return nil
 }
 
-// release deletes claims of node 2, and sends the acks that they have deferred.
+// release deletes claims of node 2 on the table ref, and acknowledges the claims of node 1 that waited for them.
 func (p *peer) release(ctx context.Context, ref string, claims ...*peerClaim) error {
 	p.claims[ref] = slices.DeleteFunc(p.claims[ref], func(c *peerClaim) bool { return slices.Contains(claims, c) })
 	for _, claim := range claims {
@@ -151,7 +157,8 @@ func (p *peer) release(ctx context.Context, ref string, claims ...*peerClaim) er
 	return p.ack(ctx, ref)
 }
 
-// ack acknowledges each claim of node 1 on the table, unless a claim of node 2 precedes it or has entered.
+// ack acknowledges each claim of node 1 on the table ref, unless a claim of node 2 has a lower ticket or has been
+// granted.
 func (p *peer) ack(ctx context.Context, ref string) error {
 	const query = "SELECT ARRAY(SELECT ticket FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 1)"
 	var tickets []int64
