@@ -11,7 +11,8 @@ import (
 	"compactor/internal/runner"
 )
 
-// CatalogConfig configures OpenCatalog.
+// CatalogConfig tells [OpenCatalog] where an Iceberg catalog is, and how to authenticate to it and to its object
+// stores.
 type CatalogConfig struct {
 	Type      string // "rest", "sql" (SQLite or PostgreSQL), "glue" or "hive"; empty infers it from URI
 	Name      string // name of a SQL catalog; empty means the only one in the database
@@ -37,11 +38,12 @@ type CatalogConfig struct {
 // Catalog is a connection to an Iceberg catalog and its object stores. It is safe for concurrent use.
 type Catalog struct {
 	inner *catalog.Catalog
-	// names holds the settings from which the default realm is derived, by key.
+	// names holds the catalog's name and warehouse under their configuration keys, such as "catalog.warehouse". [New]
+	// derives the default realm from them.
 	names map[string]string
 }
 
-// OpenCatalog connects to an existing catalog. The caller must close it. It leaves iceberg-go's
+// OpenCatalog connects to an existing catalog. The caller must close the result. OpenCatalog leaves iceberg-go's
 // FileIO registry unchanged, so the caller can also use iceberg-go directly.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 	var defaults runner.Budget
@@ -57,5 +59,5 @@ func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 	return &Catalog{inner: inner, names: map[string]string{"catalog.name": cfg.Name, "catalog.warehouse": cfg.Warehouse}}, nil
 }
 
-// Close releases the connections. No step may be running.
+// Close releases the catalog's connections. Call it only after all steps that use the catalog have returned.
 func (c *Catalog) Close() error { return c.inner.Close() }

@@ -31,7 +31,7 @@ type CheckOptions struct {
 
 // CheckReport is the result of [Maintainer.Check].
 type CheckReport struct {
-	Tables []CheckResult
+	Tables []CheckResult // including the tables that could not be checked because of an error
 
 	raw *report.Checks
 }
@@ -47,16 +47,16 @@ type CheckResult struct {
 
 // Finding is one problem of a table.
 type Finding struct {
-	Kind     string // such as "missing"; "compactor check" reports the same kinds
+	Kind     string // the type of problem, such as "missing", as "compactor check" reports it
 	Severity string // "error" or "warning"
-	File     string // location
+	File     string // the location of the affected file
 	Message  string
 	Fix      string // what the repair did, or what an operator can do
 }
 
 // Check looks for missing and corrupt files and for wrong metadata. It only reads, and acquires no claim. The error
-// wraps ErrBroken if a table is broken, and otherwise ErrPartial if files could not be checked. The report is valid even
-// with an error.
+// wraps ErrBroken if a table is broken, and otherwise ErrPartial if files could not be checked. The report is valid
+// even with an error.
 func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (_ CheckReport, err error) {
 	defer markStopped(ctx, &err)
 	r, err := m.newRun()
@@ -68,6 +68,7 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 		return CheckReport{}, err
 	}
 
+	// A check of all tables also looks for other tables of the catalog that use a table's files.
 	options := check.Options{Ref: o.Ref, AllSnapshots: o.AllSnapshots, ReadData: o.ReadData, FindIntact: true}
 	if tables.All {
 		options.Search = func(ctx context.Context, tbl *table.Table) (*ownership.Neighbors, error) {
@@ -85,6 +86,9 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 	for _, failure := range selection.Failures {
 		fail(failure.Name, failure.Err)
 	}
+
+	// Check the tables one at a time. A table that only a glob or All has selected is not a failure if it was dropped
+	// since the listing, or if a limitation prevents its check.
 	r.Progress.SetTables(len(selection.Chosen))
 	for _, ident := range selection.Chosen {
 		r.Progress.NextTable()
@@ -102,6 +106,7 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 		}
 	}
 
+	// Let the report tell which tables no longer exist or are excluded.
 	outcomes := map[string]error{}
 	for _, t := range doc.Outcomes {
 		outcomes[t.Report.Table] = t.Err
@@ -129,6 +134,9 @@ func newCheckReport(raw *report.Checks) CheckReport {
 // MarshalJSON returns the JSON report of "compactor check", or null if the check did not start.
 func (r CheckReport) MarshalJSON() ([]byte, error) { return marshalRedacted(r.raw) }
 
+// checkTable loads and checks one table. Problems of the table are findings in the report, and an error means that the
+// table could not be checked. A table that fails to load because its metadata file is missing or corrupt also gets a
+// report.
 func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o check.Options) (check.Report, error) {
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
@@ -153,8 +161,9 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	return rep, err
 }
 
-// checkLimitation returns the trait of a healthy table that has prevented its check, or "". As in run, such a
-// table must not fail every scheduled check.
+// checkLimitation returns the limitation, such as encryption, that has prevented the check of a healthy table, or "" if
+// there is none. rep and err are the results of checkTable. Check skips such a table unless the caller named it,
+// because it would otherwise fail every scheduled check.
 func checkLimitation(rep check.Report, err error) outcome.Limitation {
 	isEncrypted := slices.ContainsFunc(rep.Findings, func(f check.Finding) bool { return errors.Is(f.Err, check.ErrEncrypted) })
 	if isEncrypted && rep.Status == check.Incomplete {
@@ -163,7 +172,8 @@ func checkLimitation(rep check.Report, err error) outcome.Limitation {
 	return catalog.LimitationOf(err)
 }
 
-// checkOutcome returns the error that determines the exit code for a report.
+// checkOutcome converts the status of a checked table to the error that determines the exit code: ErrBroken for a
+// broken table, ErrPartial if some files could not be checked, and nil for an intact table.
 func checkOutcome(rep check.Report) error {
 	switch rep.Status {
 	case check.Broken:

@@ -25,54 +25,70 @@ import (
 type CompactOptions struct {
 	// Branch is the branch to compact. The default is main.
 	Branch string `key:"defaults.branch"`
-	// Where selects only files that may match a SQL condition, such as "day >= '2025-01-01'".
+	// Where restricts compaction to the files that may contain rows that match a SQL condition, such as "day >=
+	// '2025-01-01'". The other rows of those files are kept too.
 	Where string `key:"defaults.compact.where"`
 	// TargetFileSize is the desired output size in bytes. The default is write.target-file-size-bytes, or 512 MiB.
 	TargetFileSize int64 `key:"defaults.compact.target_file_size"`
-	// MinFileSize is the size in bytes below which a file is a candidate. The default is 75% of the target.
+	// MinFileSize is the size in bytes below which a data file is a candidate for merging. The default is 75% of the
+	// target file size.
 	MinFileSize int64 `key:"defaults.compact.min_file_size"`
-	// MaxFileSize is the size in bytes above which a file is a candidate. The default is 180% of the target.
+	// MaxFileSize is the size in bytes above which a data file is a candidate for splitting. The default is 180% of the
+	// target file size.
 	MaxFileSize int64 `key:"defaults.compact.max_file_size"`
-	// MinInputFiles is the number of candidates that justifies a group of any size. The default is 5.
+	// MinInputFiles is the number of candidate files from which a file group is rewritten, however few bytes they have
+	// in total. The default is 5.
 	MinInputFiles int `key:"defaults.compact.min_input_files"`
-	// DeleteRatioThreshold makes a file a candidate once this ratio of its rows is deleted. The default is 0.3.
-	// Unless the value is above that, lower ratios apply to old files and to partitions that no longer receive deletes.
+	// DeleteRatioThreshold is the fraction of deleted rows from which a data file is a candidate for rewriting. The
+	// default is 0.3. Old files, and partitions that no longer receive deletes, are rewritten at lower fractions. A
+	// value above 0.3 turns those lower thresholds off.
 	DeleteRatioThreshold float64 `key:"defaults.compact.delete_ratio_threshold"`
 	// MinPartitionIdle skips partitions that were written to within this duration. The default is disabled.
 	MinPartitionIdle time.Duration `key:"defaults.compact.min_partition_idle"`
-	// MaxFiles limits the data files that are read. The default is no limit.
+	// MaxFiles limits the number of data files that the compaction reads as input. The remaining files are deferred;
+	// see [CompactResult.FilesLeft]. The default is no limit.
 	MaxFiles int `key:"defaults.compact.max_files_to_rewrite"`
 	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB.
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
-	// RewriteAll makes every data file a candidate, so repeated calls never converge to a no-op. It is the only option
-	// that moves files into a finer partition spec, such as hour(ts) after day(ts).
+	// RewriteAll makes every data file a candidate, whatever its size, so each call rewrites the files again. It is the
+	// only option that moves files into a finer partition spec, such as hour(ts) after day(ts).
 	RewriteAll bool
-	// RewriteDeletes converts equality deletes to position deletes, or to deletion vectors in format v3. By default, a
-	// large table waits for enough of them. True converts them at once, and false never does.
+	// RewriteDeletes controls the conversion of equality deletes to position deletes, or to deletion vectors in format
+	// v3. True converts them at once, and false never does. Nil follows the policy: by default they are converted, but
+	// a large table waits until it has enough of them.
 	RewriteDeletes *bool `key:"defaults.compact.rewrite_deletes"`
 
-	// Strategy is "binpack", "sort", "zorder" or "hilbert". The default, "auto", follows the table's sort order.
+	// Strategy decides how the rows of the new files are ordered. It is "binpack", "sort", "zorder" or "hilbert". The
+	// default, "auto", follows the table's sort order.
 	Strategy string `key:"defaults.compact.strategy"`
 	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST".
 	SortBy string `key:"defaults.compact.sort_order"`
 	// ClusterBy is a comma-separated list of columns to cluster by. It cannot be combined with SortBy.
 	ClusterBy string `key:"defaults.compact.cluster_by"`
 
-	// ClaimScope is "work", the default, to hold the claim during the rewrite and the commit. With "commit", writers
-	// do not wait for the rewrite, and the groups that they change concurrently are rewritten again or skipped.
+	// ClaimScope decides when the claim is held. With "work", the default, it is held during the rewrite and the
+	// commit. With "commit", it is held only for the commit, so other writers do not wait for the rewrite. A file group
+	// that they change concurrently may then have to be rewritten again, or be skipped.
 	ClaimScope string `key:"defaults.compact.claim_scope"`
 	// Verify compares the values of all rows before each commit, in addition to their number. It also checks the
 	// bounds, counts, page indexes and Bloom filters of the outputs.
 	Verify bool
 
-	// At most one of the remaining fields may be set. Each has the groups rewritten elsewhere, and holds the claim only for the commit.
+	// The remaining fields distribute the file groups to other processes. The claim is then held only for the commit.
+	// At most one of these fields may be set.
 
-	// Shard makes this process one of several that divide the groups among themselves.
+	// Shard, if not nil, makes this process one of several that compact the table together, and divide its file groups
+	// among themselves.
 	Shard *Shard
-	// Spark rewrites on the executors of the Spark Connect server that spark.remote names in Config.YAML.
+	// Spark rewrites the file groups on the executors of a Spark cluster. The key spark.remote in Config.YAML names the
+	// cluster's Spark Connect server.
 	Spark bool
-	// Remote passes the tasks of a round, up to 2,000, to [Maintainer.Work], typically on other machines. It should return the
-	// results that it has even if it fails. Its context ends a minute after the deadline, or before results become too old to commit.
+	// Remote, if not nil, distributes the rewrite with the caller's own scheduler. Compact calls it once per round,
+	// with up to 2,000 tasks. The function must have [Maintainer.Work] run the tasks, typically on other machines, and
+	// return their results. If it fails, it should still return the results that it has.
+	//
+	// The function's context ends a minute after the step's part of Config.MaxDuration has run out. It ends in any case
+	// before the results become too old to commit.
 	Remote func(context.Context, []Task) ([]TaskResult, error)
 }
 
@@ -89,14 +105,16 @@ func (o CompactOptions) build() (runner.Operation, error) {
 type CompactResult struct {
 	Result
 
-	FilesIn, FilesOut  int // data files
-	BytesIn, BytesOut  int64
-	RowsIn, RowsOut    int64 // they differ by the deletes that were applied
+	FilesIn, FilesOut  int   // data files that were replaced, and that replace them
+	BytesIn, BytesOut  int64 // total sizes of those input and output files
+	RowsIn, RowsOut    int64 // their rows; the difference is the deleted rows that were dropped
 	DeleteFilesRemoved int
-	FilesLeft          int      // data files that a limit has left for the next run
+	FilesLeft          int      // data files that a limit has deferred to the next run
 	Problems           []string // why files were skipped or groups failed
 }
 
+// newCompactResult converts the result of a compaction or a publish to the public type. For a dry run, it takes the
+// counts from the plan.
 func newCompactResult(s result.Step) CompactResult {
 	c := s.Rewritten
 	if p := s.Plan; p != nil {
@@ -117,9 +135,9 @@ func newCompactResult(s result.Step) CompactResult {
 	return out
 }
 
-// Compact merges a table's small data files, applies deletes and merges delete files. Each round makes one commit, after
-// checking that the input rows minus the deleted rows equal the output rows. The replaced files remain until their
-// snapshots expire.
+// Compact merges a table's small data files, applies deletes and merges delete files. Each round makes one commit,
+// after checking that the input rows minus the deleted rows equal the output rows. The replaced files remain until
+// their snapshots expire.
 //
 // The error wraps ErrPartial if some files were skipped or failed, and ErrSkipped if all were skipped.
 func (m *Maintainer) Compact(ctx context.Context, ident table.Identifier, o CompactOptions) (CompactResult, error) {
@@ -127,15 +145,21 @@ func (m *Maintainer) Compact(ctx context.Context, ident table.Identifier, o Comp
 	return newCompactResult(rep), err
 }
 
+// compactOp is the runner.Operation of the compact step. It reads only the options that no policy can set, such as
+// RewriteAll and Shard. The options with a key tag reach it through the table's policy.
 type compactOp CompactOptions
 
 func (op compactOp) Traits() runner.Traits {
 	return runner.Traits{Name: result.StepCompact, FollowsBranch: true, Distributed: op.isDistributed()}
 }
 
+// isDistributed reports whether other processes rewrite file groups for this compaction.
 func (op compactOp) isDistributed() bool { return op.Shard != nil || op.Spark || op.Remote != nil }
 
+// Run compacts one table according to its policy, either in this process or with the workers that op selects. A dry run
+// always plans in this process.
 func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, err error) {
+	// An unknown column in a flag is a usage error. Check that first, because the planner would only skip the table.
 	if rep, err := checkColumnFlags(t, result.StepCompact); err != nil {
 		return rep, err
 	}
@@ -144,6 +168,7 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 	defer endProgress()
 	ctx = t.Runner.Budget.ShareUploads(ctx)
 
+	// Every case plans and commits through package compact. The cases differ in who rewrites the file groups.
 	switch {
 	case t.DryRun || !op.isDistributed():
 		rep, err = compact.Run(ctx, o.Commit, o.Rewriter, t.Table, o.Compact)
@@ -157,7 +182,9 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 	return explained(t, rep, err)
 }
 
-// HasWork implements runner.WorkFinder.
+// HasWork reports whether the current snapshot of t.Table needs compaction, as of the time now. It reads only
+// manifests. The runner uses it to find out whether postponed work is due, and for how long it has been. It implements
+// runner.WorkFinder.
 func (op compactOp) HasWork(ctx context.Context, t runner.Target, now time.Time) (bool, error) {
 	o, endProgress := op.options(t)
 	defer endProgress()
@@ -165,7 +192,8 @@ func (op compactOp) HasWork(ctx context.Context, t runner.Target, now time.Time)
 	return compact.HasWork(ctx, o.Commit, t.Table, o.Compact)
 }
 
-// planOptions returns the options of the planner that a policy sets.
+// planOptions translates the table's policy and the run's memory budget into the options with which the planner selects
+// and groups files.
 func planOptions(t runner.Target) planner.Options {
 	p := t.Policy.Compact
 	o := planner.Options{
@@ -192,6 +220,9 @@ func planOptions(t runner.Target) planner.Options {
 		Reserved:                 runner.ReservedMemory(t.Runner.Budget.ParallelGroups),
 	}
 
+	// By default, files are rewritten only if that lowers the scan cost enough. That does not apply if the user has
+	// asked for a layout. A flag counts as such a request more readily than a policy does, so collect the flags
+	// separately.
 	flags := planner.Options{
 		TargetFileSize: ifFlag(t, "target_file_size", o.TargetFileSize),
 		MinFileSize:    ifFlag(t, "min_file_size", o.MinFileSize),
@@ -204,8 +235,9 @@ func planOptions(t runner.Target) planner.Options {
 	return o
 }
 
-// ifFlag returns value if a flag or a field of CompactOptions has set the given key of the compact section. If the value
-// comes from the policy, which applies to every run, it returns the zero value.
+// ifFlag returns value if the caller has set key for this compaction, with a flag or a field of CompactOptions.
+// Otherwise it returns the zero value. key is a key of the compact section, such as "sort_order". The planner options
+// use ifFlag to tell a one-time request from a policy, which applies to every run.
 func ifFlag[T any](t runner.Target, key string, value T) (zero T) {
 	if flag, _ := t.Runner.Config.FlagOf("defaults.compact." + key); flag == "" {
 		return zero
@@ -213,7 +245,9 @@ func ifFlag[T any](t runner.Target, key string, value T) (zero T) {
 	return value
 }
 
-// options returns the arguments of a compaction, whether it is distributed or not.
+// options returns everything that is needed to compact the table t, in this process or in several: the commit settings,
+// the rewriter, and the options for planning. They come from op, the table's policy and the run's budget. The caller
+// must call endProgress when the work has ended, to remove the progress bars.
 func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress func()) {
 	r := t.Runner
 	p := t.Policy.Compact
@@ -242,8 +276,10 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 		o.TimeLeft = t.TimeLeft
 	}
 
-	// Small groups keep rounds short and cores busy. These are the smallest that make progress: twice the
-	// target size, or MaxOverlap+1 times for overlapping files. Sorted groups grow to o.Sort.
+	// If rounds should be short (MaxHold is set), limit the file groups to the smallest size that makes progress. Small
+	// groups also keep more cores busy. The limit is twice the target file size, or MaxOverlap+1 times the target for
+	// overlapping files. With a target of 512 MiB and a MaxOverlap of 4, that is 1 GiB and 2.5 GiB. Groups that are
+	// sorted may still grow to the limits in o.Sort.
 	if plan := &o.Plan; r.Config.Claim.MaxHold > 0 {
 		plan.MaxOverlapBytes = min(plan.MaxGroupBytes, int64(plan.MaxOverlap+1)*plan.TargetFileSize)
 		plan.MaxGroupBytes = min(plan.MaxGroupBytes, 2*plan.TargetFileSize)
@@ -270,6 +306,9 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 	}, bars.done
 }
 
+// Recurrence tells a scheduled run when it must plan the compaction of an unchanged table again, instead of letting the
+// hint skip it. That is after a change of a relevant setting, the partition spec or the sort order, or once time alone
+// may have created work, as when a partition becomes quiet.
 func (compactOp) Recurrence(t runner.Target) runner.Recurrence {
 	p, meta := t.Policy, t.Table.Metadata()
 	return runner.Recurrence{
@@ -280,10 +319,16 @@ func (compactOp) Recurrence(t runner.Target) runner.Recurrence {
 	}
 }
 
-// cheapEntries is the number of manifest entries that cost a run less than its commit.
+// cheapEntries is the number of manifest entries that a run reads rather than skips, because reading so few costs less
+// than the run's commit. FindCold records no cold manifests for a table with at most this many files.
 const cheapEntries = 1000
 
-// FindCold implements runner.ColdFinder.
+// FindCold returns the table's cold manifests, after a scheduled compaction has finished with the result rep. A
+// manifest is cold if the compaction has left no work in it, and its files are unlikely to be merged soon. The runner
+// stores the list in the hint, so that later runs need not read those manifests.
+//
+// The list is nil if no manifest can be skipped safely, if the table is too small to gain, or if the hint cannot be
+// stored. FindCold implements runner.ColdFinder.
 func (compactOp) FindCold(ctx context.Context, t runner.Target, rep result.Step) (cold *snapshot.Cold, err error) {
 	defer parallel.Recover(&err) // It reads manifests after the step, outside the runner's recovery.
 
@@ -301,7 +346,8 @@ func (compactOp) FindCold(ctx context.Context, t runner.Target, rep result.Step)
 		return nil, nil //nolint:nilnil // No manifest is cold.
 	}
 
-	// Later runs do not check the cold manifests. A compaction with work has just done that.
+	// Later runs do not check cold manifests for metadata errors, so check them before they are added to the list. A
+	// compaction that ran a round has just done that.
 	cold, hasGrown, err := snapshot.FindCold(ctx, t.Table, o)
 	if err == nil && hasGrown && len(rep.Rounds) == 0 {
 		err = commit.Begin(commitConfig(t), result.StepCompact, t.Table).CheckMetadata(ctx, t.Table, "", o.Known)
@@ -317,9 +363,11 @@ type groupProgress struct {
 	sink  *progress.Sink
 	table string
 	mu    sync.Mutex
-	open  map[string]*progress.Task
+	open  map[string]*progress.Task // the bars, by file group
 }
 
+// update advances the bar of the file group that p describes. It creates the bar on the group's first update, and ends
+// it once all rows are done. It is safe for concurrent use.
 func (g *groupProgress) update(p engine.Progress) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -334,6 +382,7 @@ func (g *groupProgress) update(p engine.Progress) {
 	}
 }
 
+// done ends all bars, including those of groups that did not finish.
 func (g *groupProgress) done() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -17,8 +17,9 @@ import (
 	"compactor/internal/step/distributed"
 )
 
-// Task identifies one group of a distributed compaction. Programs pass it on, for example as JSON, and
-// must not modify it. It contains no credentials, and its size does not depend on the group's files.
+// Task identifies one file group to rewrite in a distributed compaction. [Maintainer.Tasks] creates tasks, and
+// [Maintainer.Work] runs them. The caller transports a task between the two, for example as JSON, and must not modify
+// it. A task contains no credentials, and its size does not depend on the number of files in the group.
 type Task = distributed.Task
 
 // TaskResult is the outcome of a Task, to be passed to Publish unmodified. It can be encoded as JSON. Its
@@ -29,14 +30,20 @@ type TaskResult = distributed.TaskResult
 // the table's metadata directory. A shard can safely be restarted. The groups of a shard that stops responding go to
 // the other shards.
 type Shard struct {
-	Run          string        // ID of the compaction; the same for all shards, and never reused
-	Index, Count int           // zero-based index and number of shards; shard 0 plans and commits
-	Wait         time.Duration // how long the other shards wait for shard 0 to start the next round
+	Run          string // ID of the compaction; the same for all shards, and never reused
+	Index, Count int    // zero-based index and number of shards; shard 0 plans and commits
+	// Wait is how long the other shards wait for shard 0 to start the next round. It has no default, so set it in every
+	// shard. The command uses one hour.
+	Wait time.Duration
 }
 
-// Tasks plans a table as Compact does and returns one task per group. It does not acquire the claim. It
-// writes a file list for each task, which Publish or orphan removal deletes. It logs skipped files and,
-// if there are no tasks, the reason.
+// Tasks plans the compaction of a table as [Maintainer.Compact] does, and returns one task per file group. It is the
+// first stage of a distributed compaction: pass the tasks to [Maintainer.Work], and their results to
+// [Maintainer.Publish].
+//
+// Tasks does not acquire the claim. For each task, it writes a file that lists the task's inputs, which Publish or
+// orphan removal deletes later. It logs the files that it skips. If there is nothing to rewrite or the table is
+// disabled, it returns no tasks and logs the reason.
 func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o CompactOptions) (_ []Task, err error) {
 	defer markStopped(ctx, &err)
 	r, err := m.newRun(o)
@@ -46,6 +53,9 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 	if r.DryRun {
 		return nil, errNoDryRun
 	}
+
+	// Tasks does not go through Apply, so it repeats the runner's checks: the table must be enabled, its properties
+	// must be valid, and the branch must exist.
 	if err := (runner.Tables{Names: []table.Identifier{ident}}).Validate(); err != nil {
 		return nil, err
 	}
@@ -84,11 +94,12 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 	return tasks, err
 }
 
-// Work rewrites the groups of tasks. It does not acquire the claim or commit, so it can safely run anywhere,
-// be killed, or run twice. Outputs that are never published become orphan files.
+// Work rewrites the file groups that tasks identify, and passes the result of each task to done. The caller collects
+// the results for [Maintainer.Publish]. Work neither acquires the claim nor commits, so it can safely run anywhere, be
+// killed, or run twice. Outputs that are never published become orphan files.
 //
-// done is called once per task, never concurrently. A task's failure is reported in its result. Work
-// returns the first error from done, or an error if a table does not load or ctx has ended.
+// done is called once per task, never concurrently. The failure of a task is reported in its result, and is not an
+// error of Work. Work returns the first error from done, or an error if a table does not load or ctx has ended.
 func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResult) error) (err error) {
 	defer markStopped(ctx, &err)
 	if done == nil {
@@ -104,7 +115,7 @@ func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResul
 	r.Budget.Divide(1, r.Log)
 	ctx = r.Budget.ShareUploads(ctx)
 
-	// Consecutive tasks that were planned from the same metadata file run as one batch.
+	// Consecutive tasks that were planned from the same metadata file run together, after one load of the table.
 	for len(tasks) > 0 {
 		first := tasks[0]
 		n := slices.IndexFunc(tasks, func(task distributed.Task) bool { return task.Metadata != first.Metadata })
@@ -116,7 +127,7 @@ func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResul
 			return err
 		}
 
-		// A task carries the policy with which it was planned.
+		// Use the settings with which the task was planned, instead of this process's policy.
 		t.Policy.Compact = config.Compact{Recompress: first.Rewrite.Recompress, ServerSideCopy: first.Rewrite.StoreCopy}
 		o, endProgress := compactOp{}.options(t)
 		err = distributed.Work(ctx, o, t.Table, tasks[:n], done)
@@ -131,8 +142,8 @@ func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResul
 
 // PublishOptions configures [Maintainer.Publish].
 type PublishOptions struct {
-	Results []TaskResult
-	Verify  bool // as in CompactOptions
+	Results []TaskResult // from Work, for the tasks of this table
+	Verify  bool         // compare the values of all rows before the commit; see CompactOptions.Verify
 }
 
 func (o PublishOptions) build() (runner.Operation, error) { return publishOp(o), nil }
@@ -142,20 +153,22 @@ func (o PublishOptions) build() (runner.Operation, error) { return publishOp(o),
 // the branch that was planned. Groups that cannot be rebased are dropped, and their outputs are left for
 // orphan removal.
 //
-// A table that was planned in batches gets one snapshot per batch. Groups without a result are reported
-// as left. That is not an error, because results may be published in parts. Once no group is left, Publish
-// converts equality deletes, as RewriteDeletes specified for Tasks.
+// Results may be published in parts, so a group without a result is not an error, and is only reported as left over.
+// Once no group is left, Publish converts equality deletes, according to the RewriteDeletes option that was passed to
+// Tasks. A very large table is planned in several parts, and gets one snapshot for each.
 //
-// If a group has several results, the first successful one is used. Results that were already published
-// are ignored. A plan older than MinOrphanAge is skipped, because its outputs may have been removed.
+// If a group has several results, the first successful one is used. Results that were already published are ignored.
+// Results that were planned more than [MinOrphanAge] ago are skipped, because orphan removal may have removed their
+// outputs.
 func (m *Maintainer) Publish(ctx context.Context, ident table.Identifier, o PublishOptions) (CompactResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newCompactResult(rep), err
 }
 
-// errNoDryRun rejects a dry run of a stage that exists only to write.
+// errNoDryRun is the error of Tasks, Work and Publish if Config.DryRun is set. They exist only to write.
 var errNoDryRun = outcome.Usagef("tasks, work and publish have no dry run; use a dry run of compact")
 
+// publishOp is the runner.Operation that commits the results of a distributed compaction. See [Maintainer.Publish].
 type publishOp PublishOptions
 
 func (publishOp) Traits() runner.Traits {
@@ -167,16 +180,18 @@ func (op publishOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 		return result.Step{}, errNoDryRun
 	}
 
-	t.Policy.Compact = config.Compact{} // A result carries the policy with which it was planned.
+	// Ignore this process's policy. Each result carries the settings with which it was planned.
+	t.Policy.Compact = config.Compact{}
 	o, endProgress := compactOp{Verify: op.Verify}.options(t)
 	defer endProgress()
 	rep, err := distributed.Publish(ctx, o, t.Table, op.Results)
 	return explained(t, rep, err)
 }
 
-// callerWorkers is the scheduler of a Go program, whose number of workers is unknown.
+// callerWorkers adapts the function in CompactOptions.Remote to distributed.Scheduler.
 type callerWorkers func(context.Context, []distributed.Task) ([]distributed.TaskResult, error)
 
+// Slots returns the most tasks that a round may have, because the caller's number of workers is unknown.
 func (callerWorkers) Slots(context.Context) (int, error) { return compact.MaxRoundTasks, nil }
 
 func (w callerWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {

@@ -30,7 +30,8 @@
 //
 // # Policies and options
 //
-// Zero options mean the table's policy. In order of precedence, a setting comes from:
+// A table's policy is the set of settings that apply to it: which steps run, and with which options. A step that is
+// called with zero options follows the policy. In order of precedence, a setting comes from:
 //
 //  1. A nonzero field of the step's options, which acts like the command's flag. Its key tag names the setting.
 //  2. The tables section of Config.YAML.
@@ -70,7 +71,7 @@
 // # Results and errors
 //
 // The result of every step embeds a [Result], and is valid even with an error. Errors wrap the variables of this
-// package, such as [ErrClaimHeld], and their advice names the command's flags. A step can be repeated, because it
-// plans from the table's current state. After [ErrAmbiguous] or [ErrIntegrity], find the cause first; see
+// package, such as [ErrClaimHeld], and the advice in their messages names the command's flags. A step can be repeated,
+// because it plans from the table's current state. After [ErrAmbiguous] or [ErrIntegrity], find the cause first; see
 // docs/guides/troubleshooting.md.
 package maintenance

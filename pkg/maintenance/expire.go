@@ -16,30 +16,38 @@ import (
 )
 
 // ExpireOptions configures [Maintainer.Expire]. A zero field leaves the choice to the table's policy. The retention
-// settings of a branch or tag take precedence over both. Result.Notes reports an option that retains less than the
-// table's properties.
+// settings of a branch or tag take precedence over both the options and the policy. If an option retains less than the
+// table's properties ask for, Result.Notes says so.
 type ExpireOptions struct {
-	// OlderThan expires older snapshots, unless they were current during this period. The default is
-	// history.expire.max-snapshot-age-ms, or 5 days. It must be at least a second, or [Zero] for no minimum age.
+	// OlderThan is how far back time travel must keep working. Snapshots that are older expire, unless they were still
+	// the current snapshot at some time in this period. The default is history.expire.max-snapshot-age-ms, or 5 days.
+	// The value must be at least a second, or [Zero] for no minimum age.
 	OlderThan time.Duration `key:"defaults.expire.older_than"`
-	// Cutoff replaces OlderThan with a time in the past, which does not move while the step waits.
+	// Cutoff is an alternative to OlderThan that gives the start of the retained period as a time in the past. Unlike
+	// an age, that time stays fixed while the step waits for the claim.
 	Cutoff time.Time
 	// RetainLast is the number of snapshots to retain per branch regardless of age. The default is
 	// history.expire.min-snapshots-to-keep, or 1.
 	RetainLast int `key:"defaults.expire.retain_last"`
-	// SnapshotIDs expires exactly these snapshots. It cannot be combined with the fields above. An empty list is an error,
-	// but nil expires by age, so check the length of a computed list.
+	// SnapshotIDs, if not nil, expires exactly these snapshots. It cannot be combined with OlderThan, Cutoff or
+	// RetainLast. An empty, non-nil list is an error. A nil list expires snapshots by age, so check the length of a
+	// computed list before you pass it.
 	SnapshotIDs []int64
-	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore
-	// it are retained. The default is 30 days. [Zero] disables the protection.
+	// StreamMaxAge protects stopped streaming writers, such as Flink jobs. The snapshots that such a writer needs to
+	// restart are retained for this long after its last commit. The default is 30 days. [Zero] disables the protection.
 	StreamMaxAge time.Duration `key:"defaults.expire.stream_max_age"`
 
 	// KeepFiles removes snapshots from the metadata without deleting their files.
 	KeepFiles bool `key:"defaults.expire.keep_files"`
-	// UseTrash moves the files to the table's trash for the policy's orphans.grace_period, which is the default.
-	// Where no trash is possible, the default deletes them at once, whereas new(true) fails. new(false) always deletes them at once.
+	// UseTrash decides whether the files of expired snapshots are moved to the table's trash, where they stay for the
+	// policy's orphans.grace_period, or are deleted at once:
+	//
+	//   - Nil follows the policy. By default, the trash is used if possible, and otherwise the files are deleted.
+	//   - True requires the trash. The step fails if the table cannot have one.
+	//   - False always deletes the files at once.
 	UseTrash *bool `key:"defaults.expire.use_trash"`
-	// Locations are directories outside the table's own in which files of expired snapshots may be deleted.
+	// Locations are additional directories, as URIs or absolute paths, in which the files of expired snapshots may be
+	// deleted. Other files outside the table's own directories are kept.
 	Locations []string
 	// CleanExpiredMetadata also removes unused schemas and partition specs.
 	CleanExpiredMetadata bool `key:"defaults.expire.clean_expired_metadata"`
@@ -59,24 +67,26 @@ func (o ExpireOptions) build() (runner.Operation, error) {
 		atMostOne("ExpireOptions: SnapshotIDs and RetainLast", len(o.SnapshotIDs) > 0, o.RetainLast != 0))
 }
 
-// ExpireResult describes an expiration. Unless Commits is positive, the first three fields are only its plan.
+// ExpireResult describes an expiration. If Commits is 0, as in a dry run, nothing has expired, and Expired, Retained
+// and RefsRemoved describe only what was planned.
 type ExpireResult struct {
 	Result
 
-	Expired     []int64  // snapshot IDs
-	Retained    int      // snapshots
-	RefsRemoved []string // branches and tags that were older than their maximum age
-	Files       DeadFiles
+	Expired     []int64   // IDs of the expired snapshots
+	Retained    int       // the number of snapshots that remain
+	RefsRemoved []string  // branches and tags that were older than their maximum age
+	Files       DeadFiles // the files that only expired snapshots referenced
 }
 
-// DeadFiles counts the files that a table no longer needs.
+// DeadFiles counts the files that expiration or orphan removal found to be no longer needed, and what the step did with
+// them.
 type DeadFiles struct {
-	Found        int
+	Found        int // files that the table no longer needs
 	FoundBytes   int64
-	Removed      int // deleted, or moved to the trash if TrashRun is set; 0 in a dry run
+	Removed      int // files that were deleted, or moved to the trash if TrashRun is set; 0 in a dry run
 	RemovedBytes int64
-	TrashRun     string // for RestoreOptions.Run
-	Purged       int    // earlier files of the trash whose grace period had ended
+	TrashRun     string // pass it as RestoreOptions.Run to put the removed files back
+	Purged       int    // files that earlier runs had moved to the trash, and that were now deleted for good
 }
 
 func newExpireResult(s result.Step) ExpireResult {
@@ -99,30 +109,38 @@ func newExpireResult(s result.Step) ExpireResult {
 // A crash before the commit changes nothing. A crash after it leaves unreachable files, which the next call deletes.
 // No file is deleted if the commit outcome is unknown, or if the commit dropped a concurrently created ref.
 //
-// The error wraps ErrSkipped if gc.enabled is false, the table shares files with Nessie branches or
-// another catalog entry, or a requested snapshot is in use. It wraps ErrBroken if a live file is missing, and
-// ErrPartial if snapshots expired but their files remain, for example in a write path that expire.locations does not list.
+// The error wraps ErrSkipped if gc.enabled is false, the table shares files with Nessie branches or another catalog
+// entry, or a requested snapshot is in use. It wraps ErrBroken if a live file is missing, and ErrPartial if snapshots
+// expired but their files remain, for example in a write path that expire.locations does not list.
 func (m *Maintainer) Expire(ctx context.Context, ident table.Identifier, o ExpireOptions) (ExpireResult, error) {
 	rep, err := m.applyOne(ctx, ident, o)
 	return newExpireResult(rep), err
 }
 
-// bytesPerCleanupCandidate is the memory budgeted for each file that an expiration may delete. It is twice
-// the typical need, so that the cleanup stays well below the memory limit.
+// bytesPerCleanupCandidate is the memory budgeted for each file that an expiration considers deleting. The table's
+// memory budget divided by this number is how many files one pass examines: about 5.6 million for 1 GiB. The value is
+// twice the typical need, so that the cleanup stays well below the memory limit.
 const bytesPerCleanupCandidate = 192
 
+// expireOp is the runner.Operation of the expire step. It reads only the options that no policy can set: Cutoff,
+// SnapshotIDs and Locations. The others reach it through the table's policy.
 type expireOp ExpireOptions
 
 func (expireOp) Traits() runner.Traits {
 	return runner.Traits{Name: result.StepExpire, Precheck: runner.ReadsMetadata}
 }
 
+// Run expires the snapshots of one table according to its policy, and removes their files. Unless specific snapshots
+// were requested, the result also states the retention that applied.
 func (op expireOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
 	o := op.options(t)
 	o.Scheduled = t.IsScheduled()
+	// If orphan removal follows in this run, that step purges the trash.
 	o.SkipPurge = t.IsScheduled() && t.Policy.Orphans.Enabled
 	rep, err := expire.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
 
+	// Report the retention, and note if it is shorter than the table's properties ask for. Both are derived from the
+	// policy, so first express a cutoff as an age in this copy of the policy.
 	if !o.Cutoff.IsZero() {
 		t.Policy.Expire.OlderThan = config.Retention(time.Since(o.Cutoff).Truncate(time.Second))
 	}
@@ -133,7 +151,8 @@ func (op expireOp) Run(ctx context.Context, t runner.Target) (result.Step, error
 	return explained(t, rep, err)
 }
 
-// options returns the options of the expire command.
+// options combines op with the table's policy and the run's budget into the options of expire.Run. It leaves out the
+// options that depend on whether the run is scheduled, which Run adds.
 func (op expireOp) options(t runner.Target) expire.Options {
 	p := t.Policy.Expire
 	o := retention(t.Policy)
@@ -151,6 +170,8 @@ func (op expireOp) options(t runner.Target) expire.Options {
 	return o
 }
 
+// Recurrence tells a scheduled run when it must plan the expiration of an unchanged table again, instead of letting the
+// hint skip it: after a change of the expire or orphans settings, or once something has become old enough to expire.
 func (expireOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{
 		Settings: []any{t.Policy.Expire, t.Policy.Orphans},
@@ -158,11 +179,14 @@ func (expireOp) Recurrence(t runner.Target) runner.Recurrence {
 	}
 }
 
+// ReclaimableBytes estimates how many bytes an expiration would free now, from the table's metadata alone. The report
+// shows the estimate for a table whose policy disables expiration.
 func (expireOp) ReclaimableBytes(t runner.Target) int64 {
 	return forecastExpiration(t, time.Now()).EstimateBytesFreed()
 }
 
-// retention returns the options that decide which snapshots and files a policy keeps.
+// retention returns the part of the expiration options that decides which snapshots and files are kept, as the policy p
+// sets it. Real expirations and forecasts both use it, so that they agree.
 func retention(p config.Policy) expire.Options {
 	return expire.Options{
 		OlderThan:           time.Duration(p.Expire.OlderThan),
@@ -174,7 +198,9 @@ func retention(p config.Policy) expire.Options {
 	}
 }
 
-// forecastExpiration applies the retention of the table's policy, even if expiration is disabled.
+// forecastExpiration predicts which snapshots the table's policy would expire at the time now, even if the policy
+// disables expiration. It uses only the loaded metadata. If the table's retention properties are invalid, the forecast
+// has no snapshots, and its BlockedBy field says why.
 func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 	if t.ValidateProperties(result.StepExpire) != nil {
 		return expire.Forecast{BlockedBy: expire.InvalidRetention}
@@ -182,7 +208,8 @@ func forecastExpiration(t runner.Target, now time.Time) expire.Forecast {
 	return expire.NewForecast(branchview.Main(t.Table), retention(t.Policy), now)
 }
 
-// maxSnapshotAge returns the retention of main. The branch's own setting overrides the policy.
+// maxSnapshotAge returns the age from which snapshots of the main branch expire, for the report. That is the branch's
+// own max-snapshot-age-ms if it has one, and otherwise the policy's older_than.
 func maxSnapshotAge(t runner.Target) config.Retention {
 	for name, ref := range branchview.Main(t.Table).Metadata().Refs() {
 		if name == table.MainBranch && ref.MaxSnapshotAgeMs != nil {

@@ -35,17 +35,19 @@ import (
 type InspectOptions struct {
 	// Branch is the branch to inspect. The default is main.
 	Branch string `key:"defaults.branch"`
-	// Where counts only the files that may match a SQL condition.
+	// Where restricts the counts of data files to the files that may match a SQL condition.
 	Where string `key:"defaults.compact.where"`
-	// EstimateOrphans lists each table's location.
+	// EstimateOrphans also counts orphan files and their bytes. That requires listing all files in each table's
+	// location.
 	EstimateOrphans bool
-	// History reads earlier snapshots, for the charts of [InspectReport.WriteHTML].
+	// History also reads earlier snapshots, so that [InspectReport.WriteHTML] can chart how each table has developed.
 	History bool
 }
 
 // InspectReport is the result of [Maintainer.Inspect].
 type InspectReport struct {
-	Tables []Health // those that could be read; the table that gains most from compaction comes first
+	// Tables has the tables that could be inspected. The table that would gain most from compaction comes first.
+	Tables []Health
 
 	raw *inspect.Report
 }
@@ -58,10 +60,10 @@ type Health struct {
 	DeleteFiles           int64 // including deletion vectors
 	Manifests, Snapshots  int
 	DataBytes             int64
-	ReclaimableBytes      int64    // by expiration and, with EstimateOrphans, by orphan removal
-	ScanCost              float64  // an estimate for a full scan, as a multiple of that after a rewrite; 0 if unknown
+	ReclaimableBytes      int64    // what expiration and, with EstimateOrphans, orphan removal would free
+	ScanCost              float64  // estimated work of a full scan, where 1 is the work after a rewrite; 0 if unknown
 	Due                   []string // the steps for which Run would find work, such as "compact"
-	Postponed             []string // the steps whose work Run would leave undone, for example until a branch is published
+	Postponed             []string // the steps whose work is due but has to wait, for example for a publish
 }
 
 func newHealth(h inspect.Health) Health {
@@ -94,7 +96,8 @@ func (r InspectReport) WriteHTML(w io.Writer) error {
 }
 
 // Inspect reports the health of tables and what Run would do. It reads only metadata, and acquires no claim. It
-// continues after a table fails, and returns the most severe error of any table. The report is valid even with an error.
+// continues after a table fails, and returns the most severe error of any table. The report is valid even with an
+// error.
 func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOptions) (rep InspectReport, err error) {
 	defer markStopped(ctx, &err)
 	r, err := m.newRun(o)
@@ -117,6 +120,7 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 		errs = append(errs, failure.Err)
 	}
 
+	// A table that lacks the requested branch is only skipped, unless the caller named that table.
 	healths, tableErrs := inspector{r, o}.inspectConcurrently(ctx, selection.Chosen)
 	for n, ident := range selection.Chosen {
 		h, err := healths[n], tableErrs[n]
@@ -148,19 +152,24 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 	return rep, worst
 }
 
-// inspector inspects the tables of a dry run.
+// inspector holds the runner and the options of one call of Inspect. The runner must be set to a dry run, because the
+// inspector runs the real steps to predict their work.
 type inspector struct {
 	runner *runner.Runner
 	opts   InspectOptions
 }
 
-// inspectConcurrently returns the health or the error of each table. Tables that are too large for a
-// check are inspected afterward, one at a time.
+// inspectConcurrently inspects the tables, and returns a health and an error for each, in the order of idents. It first
+// inspects several tables at a time, each with a part of the memory budget. Tables that are too large for their part
+// are inspected afterward, one at a time, with the whole budget. If ctx ends, the remaining tables have neither a
+// health nor an error.
 func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
 	healths := make([]inspect.Health, len(idents))
 	errs := make([]error, len(idents))
 	done := make([]bool, len(idents))
 	i.runner.Progress.SetTables(len(idents))
+
+	// First pass: several tables at a time. A table that needs more memory is not marked as done.
 	if concurrent, memory := i.runner.PrecheckBudget(len(idents)); concurrent > 1 {
 		runner.ForEachTable(concurrent, idents, func(n int, ident table.Identifier) {
 			tgt, err := i.runner.LoadForPrecheck(ctx, ident, memory)
@@ -170,7 +179,8 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 			} else if tgt.ManifestsFit(ctx, memory) {
 				healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
 
-				// A skipped estimate of orphans may only have lacked memory.
+				// If the orphan estimate was skipped for a reason other than a limitation, it may only have lacked
+				// memory, so try again in the second pass.
 				orphans := healths[n].Orphans
 				done[n] = orphans == nil || orphans.Reason == "" || orphans.Limitation != ""
 			}
@@ -180,6 +190,7 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 		})
 	}
 
+	// Second pass: the remaining tables, one at a time.
 	for n, ident := range idents {
 		if done[n] || ctx.Err() != nil {
 			continue
@@ -193,6 +204,9 @@ func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Ident
 	return healths, errs
 }
 
+// inspectTable measures the health of one loaded table on its policy's branch, and predicts what each step of a
+// scheduled run would do. orphanMemory is the memory budget in bytes for the orphan estimate. A panic is returned as an
+// error, so that the other tables are still inspected.
 func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMemory int64) (_ inspect.Health, err error) {
 	defer parallel.Recover(&err)
 	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
@@ -200,6 +214,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 
 	ctx = tgt.Runner.TableContext(ctx, tgt.Table.Identifier())
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
+	// If the table's own setting selects a branch that does not exist, describe main, which then goes uncompacted.
 	if runner.LacksBranch(err) && tgt.MainNeglected() != "" {
 		view, err = tgt.OnBranch(table.MainBranch)
 	}
@@ -228,8 +243,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	return h, nil
 }
 
-// measureHealth inspects the data files that match --where, using the size thresholds and the sort order of the
-// table's policy.
+// measureHealth reads the table's manifests and returns the counts and sizes of its files, without the predictions for
+// the steps. It judges file sizes, row order and retention by the table's policy. Only a filter that the caller passed
+// (--where) restricts the data files. A filter in the policy does not.
 func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error) {
 	_, where := t.Runner.Config.FlagOf("defaults.compact.where")
 	p := t.Policy
@@ -243,11 +259,14 @@ func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error)
 	})
 }
 
-// predictSteps adds to h what a run would do, by planning each step from metadata alone.
+// predictSteps appends to h.Steps what each step of a scheduled run would do to the table, by planning the step from
+// metadata alone. It also replaces the estimate in h.Compaction with the numbers of the compaction's plan. h must
+// already hold the table's measurements.
 func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	tgt.ManifestsOnly = true
 	for _, op := range scheduled(RunOptions{}) {
 		name := op.Traits().Name
+		// Reuse the measurements in h, instead of estimating the storage or listing the files again.
 		switch name {
 		case result.StepExpire:
 			op = measuredExpiration{op, h.ExpirableBytes()}
@@ -269,7 +288,8 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
 			}
 			isUnplanned := rep.Wait != "" && rep.Plan == nil
-			if name == result.StepCompact && !isUnplanned { // The effect of the plan replaces the estimate.
+			// The effect of the plan replaces the estimate, unless the compaction was postponed before it was planned.
+			if name == result.StepCompact && !isUnplanned {
 				plan := cmp.Or(rep.Plan, &result.Plan{})
 				c := &h.Compaction
 				c.FilesAfter = c.FilesBefore - int64(plan.Total.Files-plan.Total.Outputs)
@@ -283,6 +303,8 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	}
 }
 
+// predictStep returns the result of a dry run of op on the table t, whose measured health is h. For the compaction of a
+// very large table, it may return an estimate from h instead, because planning would be slow.
 func predictStep(ctx context.Context, t runner.Target, op runner.Operation, h inspect.Health) (result.Step, error) {
 	name := op.Traits().Name
 	switch err := t.ValidateProperties(name); {
@@ -294,11 +316,14 @@ func predictStep(ctx context.Context, t runner.Target, op runner.Operation, h in
 	return t.RunIfApplicable(ctx, op)
 }
 
-// largeTableFiles is the number of data files from which planning takes seconds.
+// largeTableFiles is the number of data files from which Inspect tries to estimate a compaction instead of planning it.
+// Planning a table of this size takes seconds.
 const largeTableFiles = 100_000
 
-// canEstimateCompaction reports whether a table is large, and its small files decide whether compaction is due.
-// A table with equality deletes is always planned, because the plan may recommend a conversion.
+// canEstimateCompaction reports whether Inspect may predict the table's compaction from the file counts in h, instead
+// of planning it. That requires a table that is so large that planning is slow, and whose small files alone decide
+// whether compaction is due. A table with equality deletes is always planned, because the plan may recommend a
+// conversion.
 func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
 	p, d := t.Policy.Compact, h.Deletes
 	isRestricted := p.Where != "" || p.MinPartitionIdle > 0 || support.UnwritableReason(t.Table) != ""
@@ -309,13 +334,16 @@ func canEstimateCompaction(t runner.Target, h inspect.Health) bool {
 		return false
 	}
 
+	// Small files that can be merged prove that compaction is due. Their absence proves the opposite only if nothing
+	// else, such as deletes or a sort order, can create work.
 	isDue := h.Compaction.FilesAfter < h.Compaction.FilesBefore
 	hasOtherWork := d.PositionFiles+d.Vectors+h.Data.LargeFiles+h.Partitions.UnattributedFiles > 0 || h.Manifests.Corrupt > 0
 	hasOrder := h.Sort.OrderID != table.UnsortedSortOrderID || p.SortOrder != "" || p.ClusterBy != ""
 	return isDue || (!hasOtherWork && !hasOrder)
 }
 
-// estimateCompaction predicts the compact step from the counts of small files.
+// estimateCompaction returns the likely result of a dry run of compaction, from the counts of small files in h and
+// without planning. The status is Planned if merging would reduce the number of data files, and otherwise NothingToDo.
 func estimateCompaction(h inspect.Health) result.Step {
 	const caveat = " (estimated; compactor compact --dry-run prints the plan)"
 	if saved := h.Compaction.FilesBefore - h.Compaction.FilesAfter; saved > 0 {
@@ -325,7 +353,8 @@ func estimateCompaction(h inspect.Health) result.Step {
 	return result.Step{Status: outcome.NothingToDo, Reason: "no partition has enough small files to merge" + caveat}
 }
 
-// measuredExpiration needs no estimate, because the storage was measured.
+// measuredExpiration wraps the expire step for Inspect, which has already measured how many bytes an expiration would
+// free. If the step is disabled, its result reports that measurement instead of the step's own estimate.
 type measuredExpiration struct {
 	runner.Operation
 	bytes int64
@@ -333,12 +362,15 @@ type measuredExpiration struct {
 
 func (e measuredExpiration) ReclaimableBytes(runner.Target) int64 { return e.bytes }
 
-// countedOrphans predicts the orphans step from an estimate, which may be nil.
+// countedOrphans replaces the orphans step in the predictions of Inspect. It reports the orphans that Inspect has
+// already counted, instead of listing the table's files again.
 type countedOrphans struct {
 	runner.Operation
-	estimate *inspect.Orphans
+	estimate *inspect.Orphans // nil without InspectOptions.EstimateOrphans
 }
 
+// Run returns the result that a dry run of orphan removal would have, according to op.estimate. Without an estimate,
+// the status is NothingToDo, and the reason says that orphans were not checked.
 func (op countedOrphans) Run(_ context.Context, t runner.Target) (result.Step, error) {
 	if err := ownership.MayDelete(t.Table.Properties()); err != nil {
 		return result.Step{}, err
@@ -362,14 +394,16 @@ func (op countedOrphans) Run(_ context.Context, t runner.Target) (result.Step, e
 	return rep, nil
 }
 
-// addListing completes h with dry runs of expiration and orphan removal, ignoring the maximum orphan ratio.
-// If orphan removal would skip the table, h.Orphans has a reason instead of counts.
+// addListing lists the files in the table's location, and adds the number of orphans and the use of storage to h. It
+// gets them from dry runs of expiration and orphan removal, with a budget of memory bytes. It ignores the policy's
+// maximum orphan ratio, so that any number of orphans is counted. If orphan removal would skip the table, h.Orphans has
+// the reason instead of the orphan counts.
 func addListing(ctx context.Context, tgt runner.Target, memory int64, h *inspect.Health) error {
 	tgt.Policy.Orphans.MaxRatio = 1
 	tgt.Memory = memory
 	tgt.Log = tgt.Log.Level(max(tgt.Log.GetLevel(), zerolog.WarnLevel)) // Do not log the dry runs as steps.
 
-	// An expiration that would fail or keep its files frees nothing.
+	// First find the files that expiration would free. An expiration that would fail or keep its files frees nothing.
 	var expired result.FileSweep
 	if tgt.ValidateProperties(result.StepExpire) == nil {
 		o := expireOp{}.options(tgt)

@@ -19,12 +19,15 @@ import (
 	"compactor/pkg/claim"
 )
 
-// Zero sets an option whose comment permits it to 0. The value 0 itself leaves the choice to the policy.
+// Zero requests an actual 0 for an option. A literal 0 cannot do that, because it means "not set", so that the policy
+// or the default applies. For example, OrphanOptions{GracePeriod: Zero} deletes orphans at once, whereas GracePeriod: 0
+// keeps the policy's grace period. Zero is valid only for the options whose comments mention it.
 const Zero = config.ExplicitZero
 
 // Config holds the settings that all steps of a [Maintainer] share. The zero value has the command's defaults.
 type Config struct {
-	// DryRun makes every step only plan, without acquiring a claim or writing. Tasks, Work and Publish then fail.
+	// DryRun makes every step only plan, without acquiring a claim or writing. The methods Tasks, Work and Publish have
+	// no dry run, and return an error.
 	DryRun bool
 	// Log receives progress and warnings. The zero value discards them.
 	Log zerolog.Logger
@@ -36,35 +39,43 @@ type Config struct {
 	//	tables:
 	//	  - {match: "staging.*", disabled: true}
 	//
-	// YAML may also set the keys of Spark and of the fields below. Leave out those of the catalog, the object store,
-	// the claimer and metrics: they are validated, but not used.
+	// YAML may also set the spark section, and the keys that the tags of the fields below name, such as claim.timeout.
+	// Leave out the settings of the catalog, the object store, the claimer and metrics: they are validated, but not
+	// used.
 	YAML string
 
-	// Realm is the prefix of every claim's key, and must be the same for all writers of a table. The default is
-	// derived from CatalogConfig.Warehouse, or else CatalogConfig.Name.
+	// Realm is the prefix of every claim's key, and must be the same for all writers of a table. It keeps tables of the
+	// same name in different catalogs apart. The default is derived from CatalogConfig.Warehouse, or else
+	// CatalogConfig.Name.
 	Realm string `key:"claim.realm"`
 	// ClaimTimeout is how long to wait for a claim. The default is 10 minutes, and [Zero] waits forever.
 	ClaimTimeout time.Duration `key:"claim.timeout"`
-	// MaxHold bounds how long another writer waits for the claim, apart from one commit. The default is
-	// 15 seconds, and [Zero] keeps the claim throughout a step.
+	// MaxHold is how long a round may hold the claim before it yields to a waiting writer. That writer therefore waits
+	// at most MaxHold, plus the time of one commit. The default is 15 seconds, and [Zero] keeps the claim throughout a
+	// step.
 	MaxHold time.Duration `key:"claim.max_hold"`
-	// MaxRounds limits the rounds of a step. The default is no limit.
+	// MaxRounds limits the number of rounds, and therefore of commits, of one step on one table. The default is no
+	// limit.
 	MaxRounds int `key:"claim.max_rounds"`
 
-	// The remaining limits apply to each call.
+	// The remaining limits apply to each method call separately. Concurrent calls do not share them.
 
-	// Memory is the budget in bytes, at least 256 MiB. The default is 75% of the container's or machine's memory,
-	// at most 4 GiB. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it. Below 512 MiB, it
-	// also lowers the limit on concurrent object store requests, for all Maintainers of the Catalog.
+	// Memory is the memory budget of one call in bytes. It must be at least 256 MiB. The default is 75% of the
+	// container's or machine's memory, at most 4 GiB. Also set the Go runtime's memory limit, or garbage can grow the
+	// heap beyond the budget.
+	//
+	// A budget below 512 MiB also lowers the limit on concurrent object store requests. That affects all Maintainers of
+	// the same Catalog.
 	Memory int64
 	// ParallelTables is the number of tables that are maintained concurrently. The default is 1.
 	ParallelTables int
 	// ParallelGroups is the number of a table's file groups that are rewritten concurrently. The default is GOMAXPROCS.
 	ParallelGroups int
-	// MaxDuration is the time after which no new table starts. Each remaining step of a started table
-	// still gets one round. The default is no limit.
+	// MaxDuration is the time after which a call starts no further table. A table that has already started still gets
+	// one round of each remaining step, so the call can take longer than MaxDuration. The default is no limit.
 	MaxDuration time.Duration
-	// MaxDeletes limits the deleted files of all tables. The next call continues. The default is no limit.
+	// MaxDeletes limits how many files one call deletes, in all tables together. The remaining files are deferred to
+	// the next call. The default is no limit.
 	MaxDeletes int
 	// TempDir is the directory for data that does not fit in memory. The default is os.TempDir().
 	TempDir string
@@ -73,9 +84,13 @@ type Config struct {
 // Maintainer runs steps on the tables of one catalog. It keeps no state between calls, and is safe for concurrent use.
 type Maintainer runner.Template
 
-// New returns a Maintainer that locks tables with claimer. It sends no request, and the caller still owns cat and
-// claimer. To rely on the catalog's compare-and-swap alone, open a claimer with claim.ModeNone. A nil claimer permits
-// only dry runs, Inspect, Check, Tasks and Work. The error wraps ErrInvalid.
+// New returns a Maintainer for the tables of cat, which locks them with claimer. New sends no request. The caller
+// remains responsible for closing cat and claimer.
+//
+// To change tables without a lock, and rely on the catalog's compare-and-swap alone, open a claimer with
+// claim.ModeNone. A nil claimer permits only dry runs and the methods Inspect, Check, Tasks and Work.
+//
+// An error means that the arguments are invalid, and wraps [ErrInvalid].
 func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 	switch {
 	case cat == nil || cat.inner == nil:
@@ -86,6 +101,8 @@ func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 		return nil, outcome.Usagef("Config: ParallelTables, ParallelGroups, MaxDuration and MaxDeletes must not be negative")
 	}
 
+	// Load the configuration as the command does. The catalog's names and the claimer's mode take the place of flags,
+	// and c.YAML takes the place of the configuration file.
 	settings := maps.Clone(cat.names)
 	if claimer != nil {
 		settings["claim.mode"] = string(claimer.Mode())
@@ -123,27 +140,34 @@ func New(cat *Catalog, claimer claim.Claimer, c Config) (*Maintainer, error) {
 	return (*Maintainer)(runner.NewTemplate(&runner.Runner{Config: cfg, Catalog: cat.inner, Claimer: claimer, DryRun: c.DryRun, Log: c.Log, Budget: budget})), nil
 }
 
+// newRun returns a runner for one method call, with its own run ID and budget. options are structs such as
+// CompactOptions. Their nonzero fields with a key tag override the configuration, as flags do.
 func (m *Maintainer) newRun(options ...any) (*runner.Runner, error) {
 	return (*runner.Template)(m).NewRun(options...)
 }
 
-// Tables selects tables. A glob matches namespace.table, and its * also matches dots.
+// Tables selects the tables that a call works on: all tables that Names, Globs or All include, except those in Exclude.
+// At least one table must remain. A glob is matched against namespace.table, and its * also matches dots.
 type Tables struct {
-	Names   []table.Identifier // the levels of the namespace and then the name, such as {"sales", "orders"}
-	Globs   []string           // such as "sales.*"; each must match a table
+	Names   []table.Identifier // each has the levels of the namespace and then the name: {"sales", "orders"}
+	Globs   []string           // such as "sales.*"; a glob that matches no table is an error
 	All     bool               // every table in the catalog
 	Exclude []string           // names or globs of tables; for a namespace, write "sales.*"
 }
 
-// RunOptions configures [Maintainer.Run], like the flags of "compactor run". A zero field leaves the choice to the policy.
+// RunOptions configures [Maintainer.Run], like the flags of "compactor run". A zero field leaves the choice to the
+// policy.
 type RunOptions struct {
-	// Expire also expires old snapshots and moves their files to the trash. A table can opt out.
+	// Expire enables snapshot expiration, which removes old snapshots and moves their files to the trash. It only
+	// changes the default, so a table's own policy can still disable the step.
 	Expire bool `key:"defaults.expire.enabled"`
-	// Orphans also moves old files that no snapshot references to the trash. A table can opt out.
+	// Orphans enables orphan removal, which moves old files that no snapshot references to the trash. It only changes
+	// the default, so a table's own policy can still disable the step.
 	Orphans bool `key:"defaults.orphans.enabled"`
 	// Branch is the branch whose data files and manifests are rewritten. The default is main.
 	Branch string `key:"defaults.branch"`
-	// Verify is as in CompactOptions.
+	// Verify makes compaction compare the values of all rows before each commit, in addition to their number. See
+	// [CompactOptions.Verify].
 	Verify bool
 }
 
@@ -161,10 +185,14 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Repo
 	return runJob(ctx, r, runner.Job{Tables: runner.Tables(tables), Steps: scheduled(o)})
 }
 
-// Apply is like Run, but applies the given steps in order, even if the policy does not enable them. A step that does not
-// apply to a table is an error. Each kind of step may occur once. Repairing and restoring
-// require the name of exactly one table. With Tables.All, a step skips the tables whose properties or tables
-// entries disable it.
+// Apply runs the given steps now, in the given order, on each selected table. Each kind of step may occur once. The
+// report and the error are as for [Maintainer.Run].
+//
+// Unlike Run, Apply runs a step even if the policy does not enable it, and returns an error for a step that does not
+// apply to a table. With Tables.All, however, a step still skips the tables that disable it in their properties or in
+// the tables section of Config.YAML.
+//
+// Repairing, restoring and a sharded compaction require tables to be the name of exactly one table.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
 	isNil := func(step Step) bool { return !reflect.Indirect(reflect.ValueOf(step)).IsValid() }
 	if len(steps) == 0 || slices.ContainsFunc(steps, isNil) {
@@ -176,6 +204,8 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 		return Report{}, err
 	}
 
+	// Validate all steps before any table is touched. Each step gets its own configuration, because the options of two
+	// steps can set the same key, such as the branch.
 	job := runner.Job{Tables: runner.Tables(tables), Explicit: true, Configs: map[string]*config.Config{}}
 	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0 && !tables.All
 	for _, step := range steps {
@@ -202,6 +232,8 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 	return runJob(ctx, r, job)
 }
 
+// runJob runs the job's steps on its tables, and converts the runner's report to the public type. It returns the most
+// severe error of any table. Without a claimer, it rejects everything but a dry run.
 func runJob(ctx context.Context, r *runner.Runner, job runner.Job) (_ Report, err error) {
 	defer markStopped(ctx, &err)
 	if r.Claimer == nil && !r.DryRun {
@@ -212,7 +244,8 @@ func runJob(ctx context.Context, r *runner.Runner, job runner.Job) (_ Report, er
 	return newReport(rep), err
 }
 
-// applyOne applies one step to one table. If the step does not start, its result has the reason.
+// applyOne applies one step to one table, for methods such as Compact and Expire, and returns the result of that step.
+// If the step did not start, for example because the table failed to load, the result has only a status and a reason.
 func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step Step) (result.Step, error) {
 	rep, err := m.Apply(ctx, Tables{Names: []table.Identifier{ident}}, step)
 	if rep.raw == nil || rep.raw.Tables[0].Error != "" {
@@ -224,21 +257,25 @@ func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step 
 		return result.Step{Status: t.Status, Reason: t.Reason}, err
 	}
 	last := t.Steps[len(t.Steps)-1]
-	if len(t.Steps) > 1 { // A repair has restored the metadata file first.
+	// Only a repair has two results. The first is from restoring the table's metadata file, and becomes a note.
+	if len(t.Steps) > 1 {
 		last.Status = t.Status
 		last.Notes = append(last.Notes, t.Steps[0].Reason)
 	}
 	return last, err
 }
 
-// markStopped adds ErrStopped to an error that the end of ctx has caused outside of a step.
+// markStopped makes *err wrap ErrStopped if ctx has ended and *err has no class yet, such as ErrInvalid or ErrConflict.
+// The public methods defer it, so that callers also get ErrStopped for a cancellation outside of a step, such as while
+// tables are listed. A nil *err stays nil.
 func markStopped(ctx context.Context, err *error) {
 	if *err = outcome.WithCancelCause(ctx, *err); ctx.Err() != nil && outcome.IsUnclassified(*err) {
 		*err = outcome.Mark(ErrStopped, *err)
 	}
 }
 
-// atMostOne returns an error if several of the named options are set.
+// atMostOne checks options that exclude each other. isSet has one element per option. If more than one is true,
+// atMostOne returns an ErrInvalid that says that names "cannot be combined".
 func atMostOne(names string, isSet ...bool) error {
 	if first := slices.Index(isSet, true); slices.Contains(isSet[first+1:], true) {
 		return outcome.Usagef("%s cannot be combined", names)
@@ -246,7 +283,8 @@ func atMostOne(names string, isSet ...bool) error {
 	return nil
 }
 
-// parseLocations validates an option that lists directories.
+// parseLocations checks that each of locations is a URI or an absolute path, and returns them without surrounding
+// spaces and empty elements. name is the option that lists them, for the error message.
 func parseLocations(name string, locations []string) ([]string, error) {
 	parsed, err := config.ParseLocations(strings.Join(locations, ","))
 	if err != nil {

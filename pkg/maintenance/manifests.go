@@ -19,7 +19,7 @@ type ManifestsOptions struct {
 	Branch string `key:"defaults.branch"`
 	// TargetSize is the desired manifest size in bytes. The default is commit.manifest.target-size-bytes, or 8 MiB.
 	TargetSize int64 `key:"defaults.manifests.target_size"`
-	// Where selects only the manifests that list a file that may match a SQL condition.
+	// Where restricts the rewrite to the manifests that list at least one file that may match a SQL condition.
 	Where string `key:"defaults.manifests.where"`
 }
 
@@ -29,7 +29,7 @@ func (ManifestsOptions) build() (runner.Operation, error) { return manifestsOp{}
 type ManifestsResult struct {
 	Result
 
-	Before, After int // manifests of the branch's head
+	Before, After int // the number of manifests in the branch's head, before and after the rewrite
 }
 
 func newManifestsResult(s result.Step) ManifestsResult {
@@ -38,7 +38,8 @@ func newManifestsResult(s result.Step) ManifestsResult {
 }
 
 // RewriteManifests merges the small data and delete manifests of a branch, separately for each partition spec, and
-// clusters their entries by partition. A manifest with more than twice the entries of all smaller ones is left alone.
+// clusters their entries by partition. A manifest is left alone if it has more than twice as many entries as all
+// smaller manifests together, so that a large manifest is not rewritten for a few new entries.
 //
 // Before each commit, the new manifests are read back and their entries are compared with the originals.
 // A mismatch is ErrIntegrity.
@@ -47,6 +48,7 @@ func (m *Maintainer) RewriteManifests(ctx context.Context, ident table.Identifie
 	return newManifestsResult(rep), err
 }
 
+// manifestsOp is the runner.Operation of the manifests step. All of its options come from the table's policy.
 type manifestsOp struct{}
 
 func (manifestsOp) Traits() runner.Traits {
@@ -65,6 +67,9 @@ func (manifestsOp) Run(ctx context.Context, t runner.Target) (result.Step, error
 	return explained(t, rep, err)
 }
 
+// Recurrence tells a scheduled run when it must plan the manifest rewrite of an unchanged table again, instead of
+// letting the hint skip it: after a change of the step's settings, or if its filter depends on the current time and now
+// has another meaning.
 func (manifestsOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{
 		Settings: []any{t.Policy.Branch, t.Policy.Manifests},

@@ -21,14 +21,16 @@ const MinOrphanAge = gc.MinOrphanAge
 
 // OrphanOptions configures [Maintainer.Orphans]. A zero field leaves the choice to the table's policy.
 type OrphanOptions struct {
-	// OlderThan is the minimum age of an orphan, by the object store's clock. The default is 72 hours. It may be [Zero].
+	// OlderThan is the age that an unreferenced file must have before it is removed, by the object store's clock. The
+	// default is 72 hours. [Zero] means any age. An age below [MinOrphanAge] requires RiskInFlight.
 	OlderThan time.Duration
-	// Cutoff replaces OlderThan with a time in the past.
+	// Cutoff is an alternative to OlderThan: only files from before this time are removed. It must be in the past.
 	Cutoff time.Time
 	// RiskInFlight allows an age below MinOrphanAge, which can delete the files of uncommitted writes.
 	RiskInFlight bool
-	// MaxRatio stops the step if a larger fraction of the listed files look like orphans. The default is no
-	// limit if they go to the trash, and otherwise 0.5.
+	// MaxRatio is a safety limit between 0 and 1. If a larger fraction of the listed files look like orphans, the step
+	// stops instead of removing them. The default is no limit if orphans go to the trash, and 0.5 if they are deleted
+	// at once.
 	MaxRatio float64 `key:"defaults.orphans.max_ratio"`
 	// GracePeriod is how long files stay in the trash, from which [Maintainer.Restore] puts them back. The default
 	// is 7 days. [Zero] deletes files at once.
@@ -36,13 +38,16 @@ type OrphanOptions struct {
 	// EmptyTrash also deletes the files of the trash whose grace period has not ended.
 	EmptyTrash bool
 
-	// Locations are additional directories to list. They must contain only this table's files.
+	// Locations are directories to search for orphans, in addition to the table's own. They must contain only this
+	// table's files, because other files would look like orphans.
 	Locations []string
-	// AcceptLostRefs names branches and tags that were lost in a race with an expiration and whose
-	// files may be deleted.
+	// AcceptLostRefs names lost branches and tags that the caller gives up, so that their files may be removed. A
+	// branch or tag is lost if it was created during an expiration, and was dropped along with its snapshot. The step
+	// stops if it finds a lost branch or tag that is not listed here.
 	AcceptLostRefs []string
-	// DroppedTables are the UUIDs of tables that were dropped without purging and whose files may be
-	// deleted. Listing a table that another catalog still uses destroys it.
+	// DroppedTables are the UUIDs of tables that were dropped without purging, and have left files in this table's
+	// directories. Those files may then be removed. Never list a table that another catalog still uses, because that
+	// destroys it.
 	DroppedTables []string
 	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
 	IncludeOtherFiles bool
@@ -77,9 +82,9 @@ func (o OrphanOptions) build() (runner.Operation, error) {
 type OrphanResult struct {
 	Result
 
-	Listed int // files in the table's directories
-	Files  DeadFiles
-	Paths  []string // the first 10,000 orphans; set only in a dry run
+	Listed int       // the number of files in the searched directories, including live files
+	Files  DeadFiles // the orphans among them
+	Paths  []string  // the first 10,000 orphans; set only in a dry run
 }
 
 func newOrphanResult(s result.Step) OrphanResult {
@@ -106,15 +111,18 @@ func (m *Maintainer) Orphans(ctx context.Context, ident table.Identifier, o Orph
 	return newOrphanResult(rep), err
 }
 
+// orphansOp is the runner.Operation of the orphans step. Its zero value follows the table's policy.
 type orphansOp struct {
-	request gc.OrphanOptions // the fields that no policy sets
-	age     *time.Duration   // replaces the policy's minimum age, and may be lower than a policy permits
+	request gc.OrphanOptions // the options that no policy can set; Run fills in the others
+	age     *time.Duration   // if not nil, replaces the policy's minimum age, and may be lower than a policy permits
 }
 
 func (orphansOp) Traits() runner.Traits {
 	return runner.Traits{Name: result.StepOrphans, Precheck: runner.ListsFiles}
 }
 
+// Run removes the orphan files of one table, with op's options and the table's policy. If the minimum age is shorter
+// than the table's properties ask for, the result has a note that says so.
 func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
 	if op.age != nil {
 		t.Policy.Orphans.OlderThan = config.Duration(*op.age)
@@ -129,6 +137,9 @@ func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 	o.DeleteOptions = deleteOptions(t)
 	o.DryRun = t.DryRun
 	o.MetadataOnly = t.ManifestsOnly
+
+	// In a dry run, an earlier expiration has deleted nothing. Pass on the files that it would have deleted, so that
+	// the prediction matches a real run.
 	for _, earlier := range t.Earlier {
 		if earlier.Expire != nil {
 			o.Expiring = earlier.Expire.Files.Unreferenced
@@ -140,8 +151,10 @@ func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 	return explained(t, rep, err)
 }
 
-// Recurrence spaces the searches, each of which reads the table's history and lists its files. An orphan
-// stays at most a third longer than its minimum age.
+// Recurrence tells a scheduled run how often to search for orphans. A search reads the table's history and lists all of
+// its files, so the hint lets runs skip it for up to a third of the minimum orphan age, even if the table changes. An
+// orphan therefore stays at most a third longer than its minimum age. A change of the step's settings or of gc.enabled
+// causes a search at once.
 func (orphansOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{
 		Settings: []any{t.Policy.Orphans, t.Table.Properties()["gc.enabled"]},

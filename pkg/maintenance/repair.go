@@ -16,34 +16,45 @@ import (
 
 // RepairOptions configures [Maintainer.Repair]. The zero value permits no fix that changes query results.
 type RepairOptions struct {
-	Branch   string // the default is main, regardless of the policy
+	Branch   string // the branch to repair; the default is main, regardless of the policy
 	ReadData bool   // read all files, to correct record counts and column metrics
 
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	AcceptLostDeletes      bool // stop reporting the lost deletes, whose rows the caller has corrected
-	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
-	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
-	// removing files. The default is a tenth, or half if at most 10 files are missing.
+	AcceptLostDeletes      bool // stop reporting lost deletes, once the caller has corrected the affected rows
+	// IgnoreVersions repairs the table as if missing or overwritten files could not be restored. The repair then gives
+	// up rows or commits, and accepts overwritten files, even if the originals are still available.
+	IgnoreVersions bool
+	// MaxMissingRatio is a safety limit between 0 and 1. If a larger fraction of the data files is missing, the repair
+	// stops instead of removing them from the table. The default is 0.1, or 0.5 if at most 10 files are missing.
 	MaxMissingRatio float64
 
-	// ExpireBroken adds a second commit once the branch has no errors. It expires the older snapshots whose
-	// manifests are missing or corrupt, which stop Expire and Orphans, and their ancestors. It deletes no files.
-	// It also permits replacing a compaction's missing output with its inputs, and then expires the earlier snapshots.
-	// If the second commit would be rejected, the first is not made. If it fails, the next Repair makes it regardless of this field.
+	// ExpireBroken gives up broken history. Older snapshots with missing or corrupt manifests stop Expire and Orphans.
+	// With this option, Repair expires those snapshots and their ancestors in a second commit, once the branch has no
+	// errors. It deletes no files.
+	//
+	// ExpireBroken also permits undoing a compaction whose output is missing: Repair puts the compaction's inputs back,
+	// and then expires the earlier snapshots.
+	//
+	// If the second commit would be rejected, Repair does not make the first one either. If the second commit fails,
+	// the next Repair makes it, regardless of this field.
 	ExpireBroken bool
 
-	// Each of the remaining fields replaces the fixes above, and cannot be combined with the others or with a Drop or Accept field.
+	// Each of the remaining fields selects another kind of repair, instead of the fixes above. At most one of them may
+	// be set, and not together with a Drop or Accept field.
 
-	// RollbackTo moves the branch to this ancestor. Later commits are lost.
+	// RollbackTo, if not nil, moves the branch back to the snapshot with this ID, which must be an ancestor of the
+	// branch's head. Later commits are lost.
 	RollbackTo *int64
-	// RepointTo points the table's catalog entry at the metadata file with this location, which must have no successor
-	// in storage. In a REST catalog, the table must fail to load, and is dropped without purging and registered again.
+	// RepointTo is the location of a metadata file that the table's catalog entry should point to. Storage must not
+	// contain a later metadata file that succeeds it. In a REST catalog, this works only for a table that fails to
+	// load: the table is dropped without purging, and registered again.
 	RepointTo string
-	// DiscardCommits declares metadata files, by location or name, to be failed commits, and moves them to the trash. Until
-	// then, no step commits on top of such a file or deletes what it references.
+	// DiscardCommits lists metadata files, by location or name, that are in storage although the catalog does not know
+	// them. The caller declares them to be failed commits, and Repair moves them to the trash. Until then, such a file
+	// may be a real commit, so no step commits on top of it or deletes what it references.
 	DiscardCommits []string
 }
 
@@ -61,10 +72,10 @@ func (o RepairOptions) build() (runner.Operation, error) {
 type RepairResult struct {
 	Result
 
-	Fixed, Remaining []Finding
-	RowsLost         int64 // of missing files, including rows that were already deleted
-	DeletesLost      int64 // delete records, whose rows may return
-	CommitsLost      int   // by a rollback or by repointing
+	Fixed, Remaining []Finding // the problems that the repair fixed, and those that the table still has
+	RowsLost         int64     // rows of the missing files, including rows that were already deleted
+	DeletesLost      int64     // delete records that were dropped, so that their rows may reappear
+	CommitsLost      int       // commits that RollbackTo or RepointTo gave up
 }
 
 func newRepairResult(s result.Step) RepairResult {
@@ -83,10 +94,10 @@ func newRepairResult(s result.Step) RepairResult {
 	}
 }
 
-// Repair restores the missing files of all snapshots from the trash and from object versions. It then
-// checks the head of the branch, and fixes what it can in one commit.
-// The check runs without the claim. Under the claim, Repair plans again on the latest snapshot and
-// confirms that the missing files are still missing. It deletes none of the table's files.
+// Repair fixes a broken table. It first restores the missing files of all snapshots from the trash and from the object
+// store's earlier versions. It then checks the head of the branch, and fixes what it can in one commit. The check runs
+// without the claim. Under the claim, Repair plans again on the latest snapshot and confirms that the missing files are
+// still missing. It deletes none of the table's files.
 //
 // The error wraps ErrBroken if errors remain, and ErrPartial if files could not be checked. A dry run predicts both.
 func (m *Maintainer) Repair(ctx context.Context, ident table.Identifier, o RepairOptions) (RepairResult, error) {
@@ -94,21 +105,28 @@ func (m *Maintainer) Repair(ctx context.Context, ident table.Identifier, o Repai
 	return newRepairResult(rep), err
 }
 
-// repairOp takes no fix from the policy, so that no policy can drop rows or select another branch than the one in a
-// finding's command. It serves one table.
+// repairOp is the runner.Operation of a repair. It takes the branch and the permitted fixes only from the caller, never
+// from the table's policy. A policy therefore cannot drop rows, or redirect the repair command that a finding suggests
+// to another branch. A repairOp serves only one table, because Load may modify it.
 type repairOp RepairOptions
 
 func (*repairOp) Traits() runner.Traits {
 	return runner.Traits{Name: result.StepRepair, Recovers: true}
 }
 
-// Load restores the table's metadata file if that is necessary.
+// Load loads the table for the runner. If the table does not load because its metadata file is missing or corrupt, Load
+// restores that file, loads the table again, and also returns the result of the restore. With RepointTo, Load reads
+// that metadata file instead, and restores nothing.
+//
+// A dry run cannot load a table whose file needs restoring. It then returns a target without a table, which ends the
+// step. Load implements runner.SelfLoading.
 func (op *repairOp) Load(ctx context.Context, r *runner.Runner, ident table.Identifier) (runner.Target, []result.Step, error) {
 	t, err := r.LoadVersion(ctx, ident, op.RepointTo)
 	if err == nil || op.RepointTo != "" {
 		return t, nil, err
 	}
 
+	// Find out whether the metadata file is the reason why the table did not load, and restore it.
 	checked, err := check.Unloadable(ctx, r.Catalog, ident, err, check.Options{IgnoreCopies: op.IgnoreVersions})
 	if err != nil {
 		return t, nil, err
@@ -122,18 +140,22 @@ func (op *repairOp) Load(ctx context.Context, r *runner.Runner, ident table.Iden
 		return t, []result.Step{restored, rest}, nil
 	}
 
-	// No check or dry run could show what the other fixes do to a table that did not load.
+	// Withdraw the permissions to drop files or roll back. The table did not load, so the caller cannot have seen in a
+	// check or a dry run what those fixes would do.
 	*op = repairOp{Branch: op.Branch, ReadData: op.ReadData, DiscardCommits: op.DiscardCommits}
 	t, err = r.Load(ctx, ident)
 	return t, []result.Step{restored}, err
 }
 
+// Run performs the kind of repair that the options select: discarding commits, repointing, a rollback, or by default
+// fixing the head of the branch.
 func (op *repairOp) Run(ctx context.Context, t runner.Target) (rep result.Step, err error) {
 	view, err := t.OnBranch(op.Branch)
 	if err != nil {
 		return rep, err
 	}
 
+	// The check precedes the claim. Wait for the claim even after the run's deadline, or the check would be wasted.
 	t.IgnoreDeadline = true
 	t.Memory -= runner.BaseMemory
 	o := repair.Options{

@@ -14,9 +14,10 @@ import (
 
 // RestoreOptions configures [Maintainer.Restore]. The zero value only lists the trash.
 type RestoreOptions struct {
-	Run     string // restore the files of this run, as the listing names it
+	Run     string // restore the files that this run moved to the trash; see TrashRun.Run
 	AllRuns bool   // restore the files of every run
-	// Locations are directories, in addition to the table's own and expire.locations, to which files may be restored.
+	// Locations are additional directories to which files may be restored. The table's own directories, and those in
+	// the policy's expire.locations, are always permitted.
 	Locations []string
 }
 
@@ -30,16 +31,16 @@ func (o RestoreOptions) build() (runner.Operation, error) {
 type RestoreResult struct {
 	Result
 
-	Runs     []TrashRun // oldest first
-	Restored int
-	InPlace  int // not restored, because a file with the same path exists
+	Runs     []TrashRun // the runs that have files in the trash, oldest first
+	Restored int        // files that were copied back
+	InPlace  int        // files that were not restored, because a file with the same path exists
 }
 
 // TrashRun counts the files that one run moved to the trash.
 type TrashRun struct {
-	Run       string // for RestoreOptions.Run
+	Run       string // pass it as RestoreOptions.Run to restore these files
 	TrashedAt time.Time
-	Due       time.Time // when the grace period ends
+	Due       time.Time // when the grace period ends, and the files may be deleted for good
 	Files     int
 	Bytes     int64
 }
@@ -63,6 +64,8 @@ func (m *Maintainer) Restore(ctx context.Context, ident table.Identifier, o Rest
 	return newRestoreResult(rep), err
 }
 
+// restoreOp is the runner.Operation that lists a table's trash or restores files from it. It also runs on a disabled
+// table.
 type restoreOp struct{ options RestoreOptions }
 
 func (restoreOp) Traits() runner.Traits {

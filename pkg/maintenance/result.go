@@ -15,19 +15,20 @@ import (
 
 // Report is the result of [Maintainer.Run] or [Maintainer.Apply].
 type Report struct {
-	RunID  string        // also in the summaries of the run's snapshots
-	Tables []TableResult // in the order of the selection
+	RunID  string        // identifies the run; the summaries of its snapshots record the same ID
+	Tables []TableResult // one per selected table, in the order in which they were selected
 
 	raw *runner.Report
 }
 
-// TableResult is the result of a run for one table. The result of a step is nil if the run did not reach it.
+// TableResult is the result of a run for one table. It has one field per kind of step, which is nil if the run did not
+// include that step or did not reach it.
 type TableResult struct {
 	Table  string // namespace.table
-	Status Status // the most severe of its steps
-	Err    error
+	Status Status // the most severe status of the table's steps
+	Err    error  // the most severe error of the table, or nil
 
-	Compact    *CompactResult // also of publishing
+	Compact    *CompactResult // also set by a step with PublishOptions
 	Manifests  *ManifestsResult
 	Statistics *StatisticsResult
 	Expire     *ExpireResult
@@ -36,6 +37,8 @@ type TableResult struct {
 	Restore    *RestoreResult
 }
 
+// newReport converts the runner's report to the public type. raw is nil if the run did not start, which gives the zero
+// Report.
 func newReport(raw *runner.Report) Report {
 	if raw == nil {
 		return Report{}
@@ -80,6 +83,7 @@ func (r Report) String() string {
 // Go types, and its schema is docs/reference/report.schema.json.
 func (r Report) MarshalJSON() ([]byte, error) { return marshalRedacted(r.raw) }
 
+// marshalRedacted encodes v as JSON, and masks the secrets in it, which error messages may quote.
 func marshalRedacted(v any) ([]byte, error) {
 	encoded, err := json.Marshal(v)
 	if err != nil {
@@ -94,13 +98,14 @@ type Result struct {
 	Reason string   // one sentence for an operator
 	Notes  []string // decisions that the operator may not expect
 
-	Disabled bool // the policy disables the table or the step
-	// Limitation is the lasting trait of a healthy table for which Run skipped the step or some files without an
-	// error, such as "gc-disabled" or "file-format".
+	Disabled bool // the step did not run, because the policy disables the table or the step
+	// Limitation names the property of a healthy table because of which Run skipped the step or some files, such as
+	// "gc-disabled" or "file-format". Run returns no error for that. Limitation is empty if there is none.
 	Limitation string
 
-	Commits int
-	// SnapshotBefore and SnapshotAfter are the IDs of the branch's head. They are nil if there is none or the step did not start.
+	Commits int // the number of rounds that committed
+	// SnapshotBefore and SnapshotAfter are the IDs of the branch's head snapshot before and after the step. They are
+	// nil if the branch has no snapshot or the step did not start.
 	SnapshotBefore, SnapshotAfter *int64
 
 	Duration  time.Duration
@@ -123,8 +128,9 @@ func newResult(s result.Step) Result {
 	}
 }
 
-// Status is the outcome of a step or a table. After an error, it names the class of that error: "partial", "skipped",
-// "failed", "held", "stopped", "lost", "conflict", "ambiguous" or "halt".
+// Status is the outcome of a step or a table. Without an error, it is one of the constants, such as [StatusDone]. After
+// an error, it names the class of that error: "partial", "skipped", "failed", "held", "stopped", "lost", "conflict",
+// "ambiguous" or "halt".
 type Status string
 
 // The statuses of a step that returns no error.
@@ -133,7 +139,7 @@ const (
 	StatusNothingToDo Status = Status(outcome.NothingToDo)
 	StatusPlanned     Status = Status(outcome.Planned)  // a dry run found work
 	StatusDeferred    Status = Status(outcome.Deferred) // the work is left for the next run
-	StatusSkipped     Status = Status(outcome.Skipped)  // see Result.Limitation
+	StatusSkipped     Status = Status(outcome.Skipped)  // the step does not apply; see Result.Limitation
 )
 
 // Errors that end a step. Use errors.Is to test for them. For an unknown table, the error wraps
@@ -146,17 +152,19 @@ var (
 	ErrConflict = outcome.ErrConflict
 	// ErrAmbiguous means that the commit may or may not have been applied. Its files are kept.
 	ErrAmbiguous = outcome.ErrAmbiguous
-	// ErrIntegrity means that an integrity check failed. The round committed nothing.
+	// ErrIntegrity means that an integrity check failed, for example because the new files of a compaction have the
+	// wrong number of rows. The round committed nothing. Find the cause before you retry.
 	ErrIntegrity = outcome.ErrIntegrity
 	// ErrPartial means that some work was skipped or failed, and the rest was done.
 	ErrPartial = outcome.ErrPartial
-	// ErrSkipped means that the table, or every group in it, was left unchanged for the reason given.
+	// ErrSkipped means that the step left the table unchanged, because it had to skip the table or all of its file
+	// groups. The error's message gives the reason.
 	ErrSkipped = outcome.ErrSkipped
 	// ErrBroken means that a table has missing or corrupt files, or wrong metadata.
 	ErrBroken = outcome.ErrBroken
 	// ErrClaimLost means that the claim was lost before the commit was sent.
 	ErrClaimLost = outcome.ErrClaimLost
-	// ErrClaimHeld means that acquiring the claim timed out.
+	// ErrClaimHeld means that the wait for the table's claim timed out, typically because another writer holds it.
 	ErrClaimHeld = outcome.ErrClaimHeld
 	// ErrStopped means that the step's context ended, for example because of a signal.
 	ErrStopped = outcome.ErrStopped

@@ -15,14 +15,17 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// workerCommandSuffix keeps Spark from aborting the query when one group fails (exit code 3), times
-// out (124) or runs out of memory (137). After any other failure it sleeps, because Spark loses the
-// error output of a process that exits too quickly. It avoids semicolons, which some clients treat
-// as the end of a statement.
+// workerCommandSuffix is shell code that is appended to the worker's command on a Spark executor. It turns three exit
+// codes into a success, so that Spark does not abort the whole query when one file group fails (3), times out (124) or
+// runs out of memory (137).
+//
+// After any other failure, the suffix sleeps for a second before it fails, because Spark loses the error output of a
+// process that exits too quickly. It avoids semicolons, which some clients treat as the end of a statement.
 const workerCommandSuffix = " || [[ $? =~ ^(3|124|137)$ ]] || ! sleep 1"
 
-// transformQuery returns a query that runs command on Spark's executors, with one task per
-// partition, and selects the command's output lines.
+// transformQuery returns a Spark SQL query that runs the shell command on Spark's executors. Each task gets a Spark
+// partition of its own, and reaches the command as one line of JSON on standard input. The query returns one row for
+// each line that the command prints.
 func transformQuery(command string, tasks []distributed.Task) string {
 	lines := make([]string, len(tasks))
 	for i, t := range tasks {
@@ -35,7 +38,8 @@ FROM (SELECT /*+ REPARTITION_BY_RANGE(%d, i) */ task FROM VALUES
 AS tasks(i, task))`, quoteSparkString(command+workerCommandSuffix), len(tasks), strings.Join(lines, ",\n"))
 }
 
-// sparkWorkers runs "compactor work" on Spark's executors.
+// sparkWorkers is the distributed.Scheduler for CompactOptions.Spark. It rewrites file groups by running "compactor
+// work" on Spark's executors.
 type sparkWorkers struct{ target runner.Target }
 
 func (w sparkWorkers) server() spark.Server {
@@ -43,7 +47,8 @@ func (w sparkWorkers) server() spark.Server {
 	return spark.Server{Remote: cfg.Remote.Reveal(), Token: cfg.Token.Reveal()}
 }
 
-// Slots returns Spark's default parallelism, which is the number of partitions of a range.
+// Slots returns how many tasks Spark can run concurrently, which is its default parallelism. It finds that number by
+// counting the partitions into which Spark divides a range of integers.
 func (w sparkWorkers) Slots(ctx context.Context) (int, error) {
 	w.target.Task.SetActivity("waiting for Spark")
 	query := fmt.Sprintf("SELECT spark_partition_id() FROM range(%d)", compact.MaxRoundTasks)
@@ -51,6 +56,9 @@ func (w sparkWorkers) Slots(ctx context.Context) (int, error) {
 	return len(slices.Compact(partitions)), err
 }
 
+// Run runs the tasks of one round as a single Spark query, and returns the results that the workers printed. A task
+// whose worker timed out or was killed has no result. If the query fails, Run returns the error along with the results
+// that have arrived.
 func (w sparkWorkers) Run(ctx context.Context, tasks []distributed.Task) ([]distributed.TaskResult, error) {
 	r := w.target.Runner
 	cfg := r.Config.Spark

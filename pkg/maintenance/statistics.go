@@ -13,7 +13,8 @@ import (
 
 // StatisticsOptions configures [Maintainer.Statistics]. A zero field leaves the choice to the table's policy.
 type StatisticsOptions struct {
-	// Columns is a comma-separated list. The default is all top-level columns of primitive types.
+	// Columns is a comma-separated list of the columns whose distinct values are counted. The default is all top-level
+	// columns of primitive types.
 	Columns string `key:"defaults.statistics.columns"`
 	// NoPartitions disables partition statistics.
 	NoPartitions bool
@@ -25,9 +26,9 @@ func (o StatisticsOptions) build() (runner.Operation, error) { return statistics
 type StatisticsResult struct {
 	Result
 
-	DistinctValues map[string]int64 // estimates by column name
-	Partitions     int              // rows of the partition statistics
-	FilesRead      int
+	DistinctValues map[string]int64 // the estimated number of distinct values, by column name
+	Partitions     int              // the number of partitions in the partition statistics file
+	FilesRead      int              // the number of data files that were read
 }
 
 func newStatisticsResult(s result.Step) StatisticsResult {
@@ -41,10 +42,10 @@ func newStatisticsResult(s result.Step) StatisticsResult {
 	return out
 }
 
-// Statistics computes the number of distinct values per column and the file and record counts per
-// partition, and attaches them to the current snapshot. If no rows were removed since an ancestor's
-// statistics were computed, it reuses them and reads only newer data files. After a compaction that kept
-// all rows, it reads none.
+// Statistics computes the number of distinct values per column and the file and record counts per partition, and
+// attaches them to the current snapshot. If no rows were removed since an ancestor's statistics were computed, it
+// reuses those statistics and reads only newer data files. After a compaction that kept all rows, it reads no data
+// file.
 //
 // Data files are immutable, so they are read without the claim. Statistics then acquires the claim,
 // writes a Puffin file and a partition statistics file, and makes one commit that adds no snapshot. If
@@ -61,6 +62,8 @@ func (m *Maintainer) Statistics(ctx context.Context, ident table.Identifier, o S
 	return newStatisticsResult(rep), err
 }
 
+// statisticsOp is the runner.Operation of the statistics step. Its Columns option reaches it through the table's
+// policy.
 type statisticsOp StatisticsOptions
 
 func (statisticsOp) Traits() runner.Traits {
@@ -72,6 +75,8 @@ func (op statisticsOp) Run(ctx context.Context, t runner.Target) (result.Step, e
 		return rep, err
 	}
 
+	// The data files are read before the claim is acquired. Wait for the claim even after the run's deadline, or the
+	// reading would be wasted.
 	t.IgnoreDeadline = true
 	rep, err := statistics.Run(ctx, commitConfig(t), t.Table, statistics.Options{
 		Columns:      t.Policy.Statistics.Columns,
@@ -83,6 +88,8 @@ func (op statisticsOp) Run(ctx context.Context, t runner.Target) (result.Step, e
 	return explained(t, rep, err)
 }
 
+// Recurrence lets a scheduled run skip the statistics of an unchanged table until the step's settings change. Time
+// alone creates no work for this step.
 func (statisticsOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{Settings: t.Policy.Statistics}
 }

@@ -20,14 +20,18 @@ import (
 	"compactor/pkg/claim"
 )
 
-// Step is the options of one step: [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions],
-// [OrphanOptions], [RepairOptions], [RestoreOptions] or [PublishOptions].
+// Step tells [Maintainer.Apply] which step to run, and with which options. It is a value of one of these types:
+// [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions], [OrphanOptions], [RepairOptions],
+// [RestoreOptions] or [PublishOptions].
 type Step interface {
+	// build validates the options and returns the operation that the runner applies to each table. The operation keeps
+	// the options that no policy can set. Options with a key tag reach it through the table's policy.
 	build() (runner.Operation, error)
 }
 
-// The file of each step leads from its options to its result. The step's runner.Operation holds the options that no policy
-// can set, and fills in the others from the table's policy and the budget. The compiler checks its optional methods here.
+// Each step has one file in this package, with its options, its result and its runner.Operation. The runner finds the
+// optional methods of an operation by type assertion, and would silently ignore a method with the wrong signature.
+// These declarations make that a compile error.
 var (
 	_                    = []runner.Recurring{compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 	_                    = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
@@ -36,14 +40,16 @@ var (
 	_ runner.SelfLoading = (*repairOp)(nil)
 )
 
-// scheduled returns the steps of a run. Compaction and the manifest rewrite come before
-// expiration, so that the files they replace can expire. Statistics also precede it, so that the
-// statistics of an expiring snapshot can be reused. Orphan removal comes last.
+// scheduled returns the steps of a scheduled run in order, whether or not a policy enables them.
+//
+// Compaction and the manifest rewrite come before expiration, so that the files they replace can expire. Statistics
+// also precede expiration, so that the statistics of an expiring snapshot can be reused. Orphan removal comes last.
 func scheduled(o RunOptions) []runner.Operation {
 	return []runner.Operation{compactOp{Verify: o.Verify}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 }
 
-// commitConfig returns the settings of a step's claims and commits.
+// commitConfig returns the settings with which a step acquires the claim on the table t and commits to it. They come
+// from the run's configuration and the table's policy.
 func commitConfig(t runner.Target) commit.Config {
 	r := t.Runner
 	return runner.Hooked(r, commit.Config{
@@ -63,21 +69,28 @@ func commitConfig(t runner.Target) commit.Config {
 	})
 }
 
-// rewriteConfig is commitConfig for a step whose snapshots are optional.
+// rewriteConfig is like commitConfig, but for compaction and the manifest rewrite, whose snapshots change no rows and
+// can wait. In a scheduled run, it postpones the step while a commit to main would keep a branch or a staged snapshot
+// from being published.
 func rewriteConfig(t runner.Target) commit.Config {
 	cfg := commitConfig(t)
 	cfg.AwaitsPublishing = t.IsScheduled()
 	return cfg
 }
 
-// explained completes the result and the error of a step with their reason.
+// explained takes the result and the error with which a step has ended, and adds the sentence that tells an operator
+// what happened. The sentence becomes the result's Reason, and is prepended to a non-nil error.
 func explained(t runner.Target, rep result.Step, err error) (result.Step, error) {
 	err = report.Explain(&rep, tablename.Of(t.Table), err)
 	return rep, err
 }
 
-// checkColumnFlags checks a step's flags that name columns against the table's schema. A policy serves many tables,
-// so its unknown column only skips the step. In a flag, it is a mistake.
+// checkColumnFlags checks that the filter, the sort order and the column lists that the caller passed for the named
+// step fit the table's schema. If one does not, it returns the step's final result and an ErrInvalid. Otherwise it
+// returns zero values.
+//
+// Only flags and the fields of option structs are checked, because an unknown column there is a mistake. A policy
+// serves many tables, so an unknown column in a policy only skips the step.
 func checkColumnFlags(t runner.Target, step string) (result.Step, error) {
 	sc := t.Table.Schema()
 	parseOrder := func(value string) error { _, err := rowsort.Parse(value, sc); return err }
@@ -102,12 +115,15 @@ func checkColumnFlags(t runner.Target, step string) (result.Step, error) {
 	return result.Step{}, nil
 }
 
-// streamMaxAge converts the setting, where zero means disabled, to the option, where zero means the default.
+// streamMaxAge returns how long after its last commit a streaming writer is still protected, in the form that the
+// steps' options expect. The policy disables the protection with 0. In the options, 0 selects the default, so
+// streamMaxAge returns -1 instead.
 func streamMaxAge(p config.Policy) time.Duration {
 	return cmp.Or(time.Duration(p.Expire.StreamMaxAge), -1)
 }
 
-// deleteOptions returns the settings that expiration and orphan removal share.
+// deleteOptions returns the settings with which expiration and orphan removal delete the table's files, such as the
+// grace period of the trash and the run's limit on deletes.
 func deleteOptions(t runner.Target) gc.DeleteOptions {
 	return gc.DeleteOptions{
 		GracePeriod:            time.Duration(t.Policy.Orphans.GracePeriod),
@@ -118,7 +134,11 @@ func deleteOptions(t runner.Target) gc.DeleteOptions {
 	}
 }
 
-// hasMoved reports whether a condition depends on the current time, and selected other files at an earlier time.
+// hasMoved reports whether the SQL condition where has a different meaning now than at the time since, because it
+// refers to the current time. A filter for the last seven days is an example. It may then select other files of an
+// unchanged table, so the hint must not let a run skip the step.
+//
+// hasMoved returns false for an empty condition, and true for a condition that cannot be parsed.
 func hasMoved(t runner.Target, where string, since time.Time) bool {
 	if where == "" {
 		return false

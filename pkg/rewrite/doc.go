@@ -16,11 +16,11 @@
 //
 // # Differences from the command
 //
-// The caller's catalog supplies the FileIO and applies the commit. iceberg-go's FileIO reaches only one bucket.
-// Its SQL, Glue and Hive catalogs encode the metadata again in every commit, which drops unknown fields and can
-// change numeric column defaults. They also treat locations as URLs, so they misplace the metadata file of a table
-// whose location has characters such as a space, "%" or "#". Use package maintenance for such tables. Only that package
-// also checks, before it commits, that the table's metadata is valid and that no other system manages it.
+// The caller's catalog supplies the FileIO and applies the commit. iceberg-go's FileIO reaches only one bucket. Its
+// SQL, Glue and Hive catalogs encode the metadata again in every commit, which drops unknown fields and can change
+// numeric column defaults. They also treat locations as URLs, so they misplace the metadata file of a table whose
+// location has characters such as a space, "%" or "#". Use package maintenance for such tables. Only package
+// maintenance checks before each commit that the table's metadata is valid and that no other system manages it.
 //
 // # Errors
 //

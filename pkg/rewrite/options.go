@@ -7,15 +7,18 @@ import (
 
 // Options selects the files to rewrite and limits the resources. A zero field uses its default.
 type Options struct {
-	// TargetFileSize is the desired output size in bytes. The default is the table's
-	// write.target-file-size-bytes, or 512 MiB. Files below 75% or above 180% of it are candidates, and so are
-	// files with many deletes. Without this option, MinInputFiles or an order, files are resized only if scans gain
-	// about a tenth.
+	// TargetFileSize is the desired output size in bytes. The default is the table's write.target-file-size-bytes, or
+	// 512 MiB. Files below 75% or above 180% of the target are candidates for rewriting, and so are files with many
+	// deletes.
+	//
+	// If none of TargetFileSize, MinInputFiles, SortBy and ClusterBy is set, files are rewritten for their size only if
+	// that lowers the scan cost by about a tenth.
 	TargetFileSize int64
-	// MinInputFiles is the number of candidates in a partition that justifies a rewrite of any size. The
-	// default is 5.
+	// MinInputFiles is the number of candidate files from which a partition is rewritten, however few bytes they have
+	// in total. The default is 5.
 	MinInputFiles int
-	// RewriteAll makes every data file a candidate. It is the only option that moves files into a finer partition spec.
+	// RewriteAll makes every data file a candidate. It is the only option that moves files into a finer partition spec,
+	// such as hour(ts) after day(ts).
 	RewriteAll bool
 	// Where restricts the plan to files that may match a SQL condition, such as "day >= '2025-01-01'". All
 	// rows of those files are kept.
@@ -27,17 +30,19 @@ type Options struct {
 	// combined with SortBy.
 	ClusterBy string
 
-	// Verify makes Check compare the values of all rows, in addition to their number.
+	// Verify makes [Result.Check] compare the values of all rows, in addition to their number.
 	Verify bool
 	// Parallel is the number of groups that are rewritten concurrently. The default is 1.
 	Parallel int
 	// Memory is the limit in bytes for all concurrent groups together. A group that needs more is skipped.
-	// The default is no limit. Also set the Go runtime's memory limit, or garbage can grow the heap beyond it.
+	// The default is no limit. Also set the Go runtime's memory limit, or garbage can grow the heap beyond this limit.
 	Memory int64
 	// TempDir is the directory for temporary files. The default is os.TempDir().
 	TempDir string
 }
 
+// forPlanner converts o to the planner's options. Unless o asks for a file size, a number of input files or an order,
+// the planner resizes files only if that lowers the scan cost enough.
 func (o Options) forPlanner() planner.Options {
 	out := planner.Options{
 		TargetFileSize: o.TargetFileSize, MinInputFiles: o.MinInputFiles, RewriteAll: o.RewriteAll, Where: o.Where,

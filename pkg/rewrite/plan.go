@@ -19,31 +19,33 @@ type Plan struct {
 	plan    *planner.Plan
 }
 
-// Group describes whole data files that are rewritten together.
+// Group describes a file group: data files that are rewritten together. A file is never divided among groups.
 type Group struct {
-	// ID is unique in its plan.
+	// ID identifies the group. It is unique within its plan.
 	ID string
 	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned table, and for
 	// files of a previous partition spec, which may span partitions.
 	Partition string
 	// Reason explains why the group was selected.
 	Reason string
-	// Files are the locations of the inputs.
+	// Files are the locations of the group's input data files.
 	Files []string
-	// Bytes and Rows are the totals of the inputs, including deleted rows.
+	// Bytes and Rows are the total size and row count of the input files. Rows includes deleted rows.
 	Bytes, Rows int64
 }
 
 // Skip describes a table, group or set of files that cannot be rewritten.
 type Skip struct {
+	// Subject names what was skipped, and Reason says why. Both are meant for people to read.
 	Subject, Reason string
 }
 
 // NewPlan reads the manifests of the table's current snapshot and decides what to rewrite. It reads no data
 // files and writes nothing. It holds a description of every live file in memory.
 //
-// It fails if a manifest cannot be read or the options are invalid for any table. For an unsupported table, or
-// a column that the table lacks, the plan has no groups and a Skip instead.
+// NewPlan returns an error if a manifest cannot be read, or if the options are invalid regardless of the table. An
+// unsupported table, or an option that names a column that the table lacks, is not an error. The plan then has no
+// groups, and [Plan.Skipped] gives the reason.
 func NewPlan(ctx context.Context, tbl *table.Table, o Options) (*Plan, error) {
 	tbl, err := adopt(ctx, tbl)
 	if err != nil {
@@ -68,7 +70,8 @@ func (p *Plan) Groups() []Group {
 // Reason explains why the plan has no groups. It is empty if there are groups.
 func (p *Plan) Reason() string { return p.plan.Reason }
 
-// Skipped returns the candidates that the table's metadata rules out.
+// Skipped returns what the plan leaves out because the table's metadata shows that it cannot be rewritten, such as a
+// file of an unsupported format. Problems that appear only when a file is read are in [GroupResult.Skipped].
 func (p *Plan) Skipped() []Skip { return describeSkips(p.plan.Skipped) }
 
 // Rewrite writes the new data files of every group. It does not change the table. The caller must close the

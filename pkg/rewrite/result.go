@@ -28,26 +28,31 @@ var (
 	// ErrNothingToCommit reports that no group was planned, or that all groups have failed.
 	ErrNothingToCommit = errors.New("no rewritten group is left to commit")
 
+	// errNotChecked is returned by Rebase and Stage if Check has not passed, and by Stage after a failed Rebase.
 	errNotChecked = errors.New("the result has not passed Check, or its last Rebase failed")
 )
 
-// Result holds rewritten groups that are not committed yet.
+// Result holds the new files that [Plan.Rewrite] has written, and that are not committed yet. Call [Result.Check] and
+// [Result.Stage] to prepare the commit, or [Result.Discard] to delete the files. Call [Result.Close] in either case. A
+// Result is not safe for concurrent use.
 type Result struct {
 	rewriter *engine.Rewriter
-	files    *tableio.Files
+	files    *tableio.Files // records every file that was written, for Discard
 	groups   []engine.Result
 
 	tbl     *table.Table        // the version that Stage builds on
-	head    *planner.Plan       // of tbl
+	head    *planner.Plan       // describes the live files of tbl
 	checked *engine.CheckResult // nil until Check has passed
-	// rebaseErr is the error of the last Rebase, which may have moved only some groups.
+	// rebaseErr is the error of the last Rebase. A failed Rebase may have adapted only some of the groups to the newer
+	// table, so Stage fails until a Rebase succeeds.
 	rebaseErr error
 }
 
 // GroupResult is the outcome of rewriting one group.
 type GroupResult struct {
-	// Group omits the inputs in Skipped, which turned out to be missing, corrupt or unsupported.
-	Group   Group
+	// Group describes the inputs that were rewritten. It omits the inputs that Skipped lists.
+	Group Group
+	// Skipped lists the planned inputs that turned out to be missing, corrupt or unsupported.
 	Skipped []Skip
 	// Outputs are the new data files.
 	Outputs []iceberg.DataFile
@@ -69,10 +74,13 @@ func (r *Result) Groups() []GroupResult {
 	return out
 }
 
-// Check counts the deleted rows a second time, and checks that all other rows were written. With
-// Options.Verify, it also compares their values. It finds the delete files that the commit can remove.
+// Check verifies that the rewrite has neither lost nor added rows, and must pass before [Result.Rebase] or
+// [Result.Stage]. It counts the deleted rows independently of the rewrite, and checks that all other input rows were
+// written. With Options.Verify, it also compares their values. Check also determines which delete files the commit can
+// remove.
 //
-// A mismatch wraps ErrIntegrity. Once Check has passed, further calls do nothing.
+// The error wraps [ErrIntegrity] for a mismatch, and is [ErrNothingToCommit] if no group was rewritten. Once Check has
+// passed, further calls do nothing.
 func (r *Result) Check(ctx context.Context) error {
 	if r.checked != nil {
 		return nil
@@ -88,11 +96,12 @@ func (r *Result) Check(ctx context.Context) error {
 	return err
 }
 
-// Rebase moves a checked result to tbl, a newer version of the table, so that a concurrent commit does not waste
-// the work. Rows that were deleted in the meantime stay deleted.
+// Rebase adapts the result to tbl, a newer version of the table, so that the rewrite need not be repeated after another
+// writer's commit. Rows that were deleted in the meantime stay deleted. [Result.Check] must have passed. Call
+// [Result.Stage] again afterward.
 //
-// A group that cannot be moved gets an Err that wraps ErrChanged. Its outputs are not deleted, because a commit
-// with an unknown outcome may reference them.
+// A group that cannot be rebased does not make Rebase fail. Its [GroupResult.Err] wraps [ErrChanged], and the commit
+// leaves it out. Its outputs are not deleted, because a commit with an unknown outcome may reference them.
 func (r *Result) Rebase(ctx context.Context, tbl *table.Table) error {
 	if r.checked == nil {
 		return errNotChecked
@@ -101,6 +110,8 @@ func (r *Result) Rebase(ctx context.Context, tbl *table.Table) error {
 	return r.rebaseErr
 }
 
+// rebase does the work of Rebase, which records the error. Only on success does tbl become the version that Stage
+// builds on.
 func (r *Result) rebase(ctx context.Context, tbl *table.Table) error {
 	tbl, err := adopt(ctx, tbl)
 	if err != nil {
@@ -121,8 +132,8 @@ func (r *Result) rebase(ctx context.Context, tbl *table.Table) error {
 	return nil
 }
 
-// Stage writes the manifests of a snapshot that replaces the inputs with the outputs. summary, which may be
-// nil, is added to the snapshot summary. Stage returns the requirements and updates to pass to the catalog's
+// Stage writes the manifests of a snapshot that replaces the inputs with the outputs. The entries of summary, which may
+// be nil, are added to the snapshot summary. Stage returns the requirements and updates to pass to the catalog's
 // CommitTable. It fails unless Check and the last Rebase, if any, have passed.
 //
 // The snapshot repeats the summary keys in which ClickHouse, Materialize and AutoMQ record their progress, and
@@ -141,8 +152,9 @@ func (r *Result) Stage(ctx context.Context, summary iceberg.Properties) (table.T
 	return new(manifest.Replacement).Stage(ctx, r.tbl, r.files, engine.Changes(r.groups, *r.checked), properties)
 }
 
-// Discard deletes every file that was written for r, which leaves nothing to commit. It works even if ctx is
-// canceled, and can be retried. It must not be called once a commit may have been applied.
+// Discard deletes every file that was written for r, which leaves nothing to commit. It works even if ctx is canceled,
+// and can be retried. Never call it once a commit may have been applied, because it would delete live files of the
+// table.
 func (r *Result) Discard(ctx context.Context) error {
 	r.groups = nil
 	_, err := r.files.Remove(ctx, r.tbl, r.files.Created())
@@ -152,6 +164,7 @@ func (r *Result) Discard(ctx context.Context) error {
 // Close releases the temporary files that Rebase needs for sorted groups. It deletes no file of the table.
 func (r *Result) Close() { r.files.Close() }
 
+// hasWork reports whether there is anything to commit, which is the case if at least one group has not failed.
 func (r *Result) hasWork() bool {
 	return slices.ContainsFunc(r.groups, func(res engine.Result) bool { return res.Err == nil })
 }

@@ -13,8 +13,10 @@ import (
 	"compactor/internal/store"
 )
 
-// adopt returns a table from any catalog as the command would have loaded it: with exact column defaults, and
-// with local paths that mean what they mean to Iceberg Java.
+// adopt returns a copy of the caller's table that works around two defects of iceberg-go, so that the table is read as
+// the compactor command would read it. The copy has the exact column defaults, for which adopt may read the metadata
+// file again. It also takes local file URIs literally, as Iceberg Java does; see localFiles. The copy has no catalog,
+// so it cannot commit.
 func adopt(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 	open := func(ctx context.Context) (iceio.IO, error) {
 		files, err := tbl.FS(ctx)
@@ -31,12 +33,17 @@ func adopt(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), open, nil), nil
 }
 
-// localFiles takes file URIs literally. iceberg-go unescapes them, and so misses a partition directory such as
-// city=K%C3%B6ln that another engine has written.
+// localFiles is a FileIO for the local file system that does not decode the percent escapes in file URIs. iceberg-go's
+// own decodes them, and therefore misses a partition directory that another engine has literally named city=K%C3%B6ln.
 type localFiles struct{ base iceio.LocalFS }
 
-// resolve returns the bare path to pass to iceberg-go. Files and directories that iceberg-go has created itself keep
-// their unescaped path, because it could not read the table otherwise.
+// resolve returns the name under which iceberg-go's local FileIO finds the file with the given URI. For
+// file:///t/city=K%C3%B6ln/a.parquet, that is normally the path /t/city=K%C3%B6ln/a.parquet, which iceberg-go does not
+// decode because it is not a URI.
+//
+// iceberg-go itself would have created that directory as /t/city=Köln. If only the decoded file or directory exists,
+// resolve returns the decoded path, because iceberg-go could not read the table otherwise. A name that is not a file
+// URI, or has none of the characters %, ? and #, is returned unchanged.
 func (localFiles) resolve(name string) string {
 	if !strings.HasPrefix(name, "file:") || !strings.ContainsAny(name, "%?#") {
 		return name
@@ -49,8 +56,8 @@ func (localFiles) resolve(name string) string {
 	_, key := store.SplitLocation(name)
 	literal := path.Join("/", key)
 
-	// For a new file, the first directory in which the spellings differ decides. Deeper directories of the
-	// other spelling may belong to another table.
+	// If the file exists under neither spelling, as for a new file, the first directory in which the spellings differ
+	// decides. Deeper directories of the other spelling may belong to another table.
 	fork := literal
 	for strings.Contains(path.Dir(fork), "%") {
 		fork = path.Dir(fork)
