@@ -12,9 +12,12 @@ import (
 	"compactor/internal/outcome"
 )
 
-// CheckFileAge returns ErrSkipped if files written at writtenAt are old enough for orphan
-// removal. They may have been deleted while the claim was free or this process was paused. Ages use the
-// wall clock, which keeps running while the machine is suspended.
+// CheckFileAge returns ErrSkipped if uncommitted files that were written at writtenAt are too old to be committed.
+// Orphan removal may delete such files after gc.MinOrphanAge, while the claim is free or this process is paused. The
+// commit would then reference missing files.
+//
+// The age should come from the wall clock, which keeps running while the machine is suspended. Pass a time without a
+// monotonic reading.
 func CheckFileAge(writtenAt time.Time) error {
 	if time.Since(writtenAt) <= gc.MinOrphanAge {
 		return nil
@@ -23,8 +26,8 @@ func CheckFileAge(writtenAt time.Time) error {
 		writtenAt.Format(time.RFC3339), gc.MinOrphanAge, outcome.ErrSkipped)
 }
 
-// checkUpdates returns ErrIntegrity if c does not allow one of the updates, or if an update moves a ref
-// other than branch.
+// checkUpdates keeps a bug in staging from committing something unintended. It returns ErrIntegrity if a request
+// contains an update that c, its kind of commit, does not allow, or an update that moves a ref other than branch.
 func checkUpdates(updates []table.Update, branch string, c Change) error {
 	for _, u := range updates {
 		var body struct {
@@ -43,8 +46,9 @@ func checkUpdates(updates []table.Update, branch string, c Change) error {
 	return nil
 }
 
-// checkAssertsHead returns ErrIntegrity unless reqs assert that branch still points to head, the snapshot that
-// was loaded under the claim. A nil head means that the table has no snapshot.
+// checkAssertsHead verifies that a request is a compare-and-swap, so that it cannot overwrite a concurrent commit. It
+// returns ErrIntegrity unless reqs assert that branch still points to head, the snapshot that was loaded under the
+// claim. A nil head means that the table has no snapshot.
 func checkAssertsHead(reqs []table.Requirement, branch string, head *int64) error {
 	for _, r := range reqs {
 		var body struct {
@@ -67,7 +71,8 @@ func checkAssertsHead(reqs []table.Requirement, branch string, head *int64) erro
 	return fmt.Errorf("staged commit does not assert the head of %s: %w", branch, outcome.ErrIntegrity)
 }
 
-// decodeAsJSON round-trips part of a commit request through JSON, to read it as the catalog will.
+// decodeAsJSON encodes part, an update or a requirement of a commit request, as JSON and decodes the JSON into the
+// value that into points to. The caller thereby sees the same fields as the catalog will.
 func decodeAsJSON(part, into any) error {
 	raw, err := json.Marshal(part)
 	if err != nil {

@@ -7,17 +7,20 @@ import (
 	"github.com/apache/iceberg-go/table"
 )
 
-// Claim is a held lock on a table, which excludes every other writer that uses the same lock. A ColdFront mesh
-// has exceptions; see IsRecent.
+// Claim is a held lock on a table, which excludes every other writer that uses the same lock. On a ColdFront mesh, two
+// writers can hold it at once in rare cases; see IsRecent.
 type Claim interface {
 	// Context returns a context that is canceled, with a cause, as soon as the claim is lost.
 	Context() context.Context
 	// Verify checks with the lock's backend that the claim is still held, and returns the deadline for
 	// a commit request. Its error wraps ErrClaimLost if the claim was lost.
 	Verify(ctx context.Context) (deadline time.Time, err error)
-	// IsRecent reports whether the claim was granted recently enough for a commit. Once it is false, it stays false.
-	// It is always true for a lock whose loss Verify detects. It does not prove that the claim is exclusive: in a
-	// network partition, and for seconds after a node's restart, ColdFront grants a claim on both sides.
+	// IsRecent reports whether the claim was granted recently enough to commit or delete under it. A ColdFront mesh can
+	// pass an older claim to another writer without notice. Once IsRecent is false, it stays false, and the caller must
+	// acquire the claim again. It is always true for a lock whose loss Verify detects.
+	//
+	// True does not prove that the claim is exclusive: in a network partition, and for seconds after a node's restart,
+	// ColdFront grants a claim on both sides.
 	IsRecent() bool
 	// Contended reports whether another writer may be waiting for the claim. It returns false only on
 	// evidence that nobody waits. It is called concurrently with Verify.
@@ -33,14 +36,17 @@ type Claim interface {
 type ClaimRequest struct {
 	Table table.Identifier // as the catalog spells it, so that all spellings of a name share a claim
 	UUID  string           // of the table; empty if it has none
-	// Finishing is true if the round has already done its work, which a failure to acquire would waste. It is
-	// also true in overtime, and while replication lags.
+	// Finishing asks the Claimer not to shorten the wait because of the run's deadline. It is true if the round has
+	// already done its work, which a failure to acquire the claim would waste. It is also true for the one round that
+	// may start after the deadline (Committer.IsOvertime), and while replication on a ColdFront mesh lags.
 	Finishing bool
-	// KeepRecent asks for a claim that stays recent through a long wait or hold, at the cost of more requests.
+	// KeepRecent asks the Claimer to keep Claim.IsRecent true through a long wait or hold. That costs more requests, so
+	// only retries ask for it.
 	KeepRecent bool
 }
 
-// Claimer acquires claims. Its error wraps ErrClaimHeld after a timeout.
+// Claimer acquires the claim of a table for a round. Acquire blocks until the claim is granted. If another writer holds
+// the claim until the wait times out, the error wraps ErrClaimHeld.
 type Claimer interface {
 	Acquire(ctx context.Context, req ClaimRequest) (Claim, error)
 }

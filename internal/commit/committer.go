@@ -20,14 +20,15 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Catalog loads tables and commits to them. CommitTable sends exactly one request. CanCommit returns an
-// error, without sending a request, if no commit to the table can succeed. CheckAtomicCommits returns
-// an error if the server cannot guarantee a compare-and-swap.
+// Catalog is what a Committer needs from a catalog: it loads tables and commits to them.
 type Catalog interface {
 	ownership.Catalog
 
+	// CanCommit returns an error if no commit to the table can succeed. It sends no request.
 	CanCommit(tbl *table.Table) error
+	// CheckAtomicCommits returns an error if the server cannot guarantee a compare-and-swap.
 	CheckAtomicCommits(ctx context.Context, ident table.Identifier) error
+	// CommitTable sends exactly one commit request, and returns the new metadata and its location.
 	CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement,
 		updates []table.Update) (table.Metadata, string, error)
 }
@@ -39,61 +40,76 @@ const (
 	defaultMaxAttempts    = 100
 )
 
-// Config is what all steps on a table have in common.
+// Config has the dependencies and limits of a Committer. They are common to all steps on a table.
 type Config struct {
 	Catalog Catalog
 	Claimer Claimer // may be nil for dry runs
 	Version string  // of compactor, for snapshot summaries
 	RunID   string  // identifies this run's commits; must be unique
 	Log     zerolog.Logger
-	Memory  int64 // bytes for Committer.CheckMetadata; 0 means a default
+	Memory  int64 // budget in bytes for Committer.CheckMetadata; 0 means a default
 
-	// BookmarkKeys are summary keys that every snapshot repeats, in addition to those that [bookmark.Inherited] knows.
+	// BookmarkKeys are additional summary keys in which other writers record their progress. Every new snapshot repeats
+	// their values, as it does for the keys that [bookmark.Inherited] knows.
 	BookmarkKeys []string
 
-	// StaleWriters is true if writers read the table before they acquire the claim, and commit without
-	// validation, as ColdFront's do. A round then yields to them at once, whatever MaxHold is. See also Rewrite.
+	// StaleWriters is true if other writers read the table before they acquire the claim, and then commit without
+	// validation, as ColdFront's writers do. While a round works, it then yields to a waiting writer at once,
+	// regardless of MaxHold. Compactions also watch for late deletes; see Rewrite.
 	StaleWriters bool
-	// AwaitsPublishing skips the step while a commit to main would keep a branch or a staged snapshot from being published.
+	// AwaitsPublishing postpones the step, with an UnpublishedError, while a commit to main would keep a
+	// write-audit-publish job from publishing its branch or staged snapshot. Scheduled runs set it.
 	AwaitsPublishing bool
 
-	MaxHold   time.Duration // after which a round yields the claim; 0 keeps it throughout
-	MaxRounds int           // of Committer.Run; 0 means no limit
-	// BeforeRound, if not nil, is called before each round of Committer.Run. An error ends the step, except before its
-	// first round, so that every step makes progress. See also Committer.IsOvertime.
+	// MaxHold is how long a round holds the claim before it yields to a waiting writer. 0 means that the round keeps
+	// the claim throughout.
+	MaxHold time.Duration
+	// MaxRounds limits the rounds that Committer.Run runs in one step. 0 means no limit.
+	MaxRounds int
+	// BeforeRound, if not nil, is called before each round of Committer.Run, and returns an error once the step's time
+	// is up. That error ends the step. It is ignored before the first round, so that every step makes progress. See
+	// also Committer.IsOvertime.
 	BeforeRound func() error
 
-	MaxAttempts    int           // without progress; 0 means 100
-	RetryTimeout   time.Duration // for those attempts, from the first request or failure; 0 means DefaultRetryTimeout
-	ResolveTimeout time.Duration // for determining an outcome, and for a stale catalog; 0 means DefaultResolveTimeout
+	// MaxAttempts is how many attempts in a row may end without progress before the step gives up. 0 means 100.
+	MaxAttempts int
+	// RetryTimeout limits the duration of attempts without progress. It counts from the first commit request or
+	// failure. 0 means DefaultRetryTimeout.
+	RetryTimeout time.Duration
+	// ResolveTimeout limits how long the table is reloaded to learn the outcome of a commit, or to wait for a catalog
+	// that returns an outdated version. 0 means DefaultResolveTimeout.
+	ResolveTimeout time.Duration
 
-	Ownership ownership.Options // its catalog and log are those above
+	// Ownership configures the checks for other users of the table's files. Begin sets its Catalog.
+	Ownership ownership.Options
 }
 
-// Committer is one step's access to one branch of a table. It is not safe for concurrent use.
+// Committer is how one step acquires the claim, reloads its table and commits to one branch. It also collects the
+// step's result. A step calls Begin, then Run or RunOnce, and finally End. It is not safe for concurrent use.
 type Committer struct {
-	// Result collects the rounds. The step adds its own counts.
+	// Result is the step's report. The committer adds the rounds to it, and the step adds its own counts.
 	Result    result.Step
-	Ownership *ownership.Checker
-	Log       zerolog.Logger // names the table
+	Ownership *ownership.Checker // checks whether something else controls the table or uses its files
+	Log       zerolog.Logger     // adds the table's name to each message
 
 	cfg      Config
-	tbl      *table.Table // the latest version that was loaded
-	newest   version      // that was loaded or committed
-	identity catalog.Identity
+	tbl      *table.Table     // the latest version that was loaded
+	newest   version          // the newest version that was loaded or committed; load rejects older versions
+	identity catalog.Identity // detects that another table has taken the name
 	started  time.Time
 
 	retries        retryBudget
-	countedRounds  int   // toward Config.MaxRounds
-	isFollowing    bool  // see followWriters
+	countedRounds  int   // rounds that count toward Config.MaxRounds
+	isFollowing    bool  // a committed rewrite is watching for late deletes; see followWriters
 	hasRun         bool  // Run has reached its first round
-	allowsOvertime bool  // see AllowOvertime
-	isOvertime     bool  // see IsOvertime
-	skipStatistics bool  // see StopInheritingStatistics
-	conclusion     error // see ConcludeWithError
+	allowsOvertime bool  // the next round may start although the step's time is up
+	isOvertime     bool  // such a round has started
+	skipStatistics bool  // new snapshots do not inherit the table's statistics
+	conclusion     error // the error that Result.Code explains; see ConcludeWithError
 }
 
-// Begin starts the named step on the branch that tbl presents. The caller must call End.
+// Begin returns the committer for the named step. The step works on main, unless tbl is a view of another branch (see
+// package branchview). The caller must call End.
 func Begin(cfg Config, step string, tbl *table.Table) *Committer {
 	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
 	cfg.Ownership.Catalog = cfg.Catalog
@@ -118,14 +134,16 @@ func (c *Committer) Name() string { return tablename.Of(c.tbl) }
 // Started returns when the step began.
 func (c *Committer) Started() time.Time { return c.started }
 
-// Conclude records how the step ends. It always returns nil, for use in return statements.
+// Conclude sets the status and the code of the step's result. It always returns nil, so that a step can end with
+// "return c.Conclude(...)".
 func (c *Committer) Conclude(status outcome.Status, code result.Code) error {
 	c.Result.Status = status
 	c.Result.Code = code
 	return nil
 }
 
-// ConcludeWithError records that code explains err, which determines the status. It returns err.
+// ConcludeWithError sets the code of the step's result for a step that ends with err, and returns err. End then keeps
+// that code instead of reporting the step as interrupted, and derives the status from err.
 func (c *Committer) ConcludeWithError(code result.Code, err error) error {
 	c.Result.Code = code
 	c.conclusion = err
@@ -135,7 +153,12 @@ func (c *Committer) ConcludeWithError(code result.Code, err error) error {
 // IsConcluded reports whether Conclude was called.
 func (c *Committer) IsConcluded() bool { return c.Result.Status != "" }
 
-// End completes and returns the result. If ctx has ended, it classifies err as ErrStopped.
+// End finishes a step that ended with err, which may be nil, and returns the step's result and error. It adds the
+// duration and the ownership notes to the result. An error determines the status, and marks the step as interrupted
+// unless the error came from ConcludeWithError.
+//
+// If ctx has ended, the returned error wraps ErrStopped, except for errors that describe the state of the table or its
+// claim.
 func (c *Committer) End(ctx context.Context, err error) (result.Step, error) {
 	if err != nil && !errors.Is(err, c.conclusion) {
 		c.Result.Code = result.Interrupted
@@ -152,8 +175,8 @@ func (c *Committer) End(ctx context.Context, err error) (result.Step, error) {
 	return c.Result, err
 }
 
-// Reload loads the table's current metadata, as a view of the step's branch. The error wraps ErrSkipped
-// if the branch is gone or another table has taken the name.
+// Reload loads the table's current metadata from the catalog. The current snapshot of the returned table is the head of
+// the step's branch. The error wraps ErrSkipped if the branch is gone or another table has taken the name.
 func (c *Committer) Reload(ctx context.Context) (*table.Table, error) {
 	tbl, err := c.load(ctx)
 	if err != nil {
@@ -165,7 +188,7 @@ func (c *Committer) Reload(ctx context.Context) (*table.Table, error) {
 	return tbl, nil
 }
 
-// ReloadMain is like Reload for main, whatever the step's branch is.
+// ReloadMain is like Reload, but returns the table on main, even if the step works on another branch.
 func (c *Committer) ReloadMain(ctx context.Context) (*table.Table, error) {
 	tbl, err := c.load(ctx)
 	if err != nil {
@@ -174,10 +197,12 @@ func (c *Committer) ReloadMain(ctx context.Context) (*table.Table, error) {
 	return branchview.Main(tbl), nil
 }
 
-// load is the only way in which a step reloads its table. The view's branch may be gone.
+// load loads the table's current metadata, as a view of the step's branch. Every reload of a step goes through it.
+// Unlike Reload, it succeeds even if the branch is gone.
 //
-// A catalog may serve reads from a replica that lags. load never returns a version that is older than one that the
-// step has loaded or committed, so a difference between two loads is always a later commit.
+// A catalog may serve reads from a replica that lags. load never returns a version that is older than one that the step
+// has loaded or committed, so a difference between two loads is always a later commit. It retries for up to
+// Config.ResolveTimeout, and then returns errStaleLoad.
 func (c *Committer) load(ctx context.Context) (*table.Table, error) {
 	deadline := time.Now().Add(c.cfg.ResolveTimeout)
 	for delay := minReloadBackoff; ; delay = min(2*delay, maxReloadBackoff) {

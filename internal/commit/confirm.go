@@ -14,15 +14,22 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// maxConfirmTime is how much of every hold may be spent on checking the same files again. A sample takes half as long.
+// maxConfirmTime is the longest check of a round's files in storage that is repeated in full whenever the round
+// acquires the claim again. After a slower check, only a sample is checked, which is sized to take half this time.
 const maxConfirmTime = MinCommitHold / 2
 
-// confirmStorage checks the files that may have changed while the claim was free.
+// confirmStorage checks that the files on which the commit depends still exist and have the expected sizes. They may
+// have been deleted or changed while the claim was free, and the commit would then break the table.
 //
-// That takes a request per file. If every hold had to repeat thousands of them, the round could commit only by keeping
-// writers waiting for as long. Each file is therefore checked once, during which the round may yield. If that was
-// slow, later holds check a sample. It starts with the first output, which is the first to qualify as an orphan.
+// The check takes one request per file. If every hold had to repeat thousands of requests, the round could commit only
+// by keeping writers waiting for that long. Each file is therefore checked once, during which the round may yield. If
+// that check was slow, later holds check a sample. The sample starts with the first output, which is the first to
+// qualify as an orphan.
+//
+// For example, checking 10,000 files takes 5s, which exceeds maxConfirmTime (1s). In half a second, 1,000 files can be
+// checked, so later holds check every tenth file.
 func (t *transaction) confirmStorage(ctx context.Context) error {
+	// Select every file that was not part of a slow check, and an evenly spaced sample of the others.
 	var due, checked []Expectation
 	for _, e := range t.expectations() {
 		if t.sampled[e.Path] {
@@ -51,6 +58,7 @@ func (t *transaction) confirmStorage(ctx context.Context) error {
 		return e.Check(size, err == nil)
 	})
 
+	// If the check was slow, size the sample of later holds by the rate that was just measured.
 	if elapsed := time.Since(started); elapsed > maxConfirmTime {
 		t.sampleSize = max(1, int(time.Duration(len(due))*maxConfirmTime/2/elapsed))
 		for _, e := range due {
@@ -60,11 +68,15 @@ func (t *transaction) confirmStorage(ctx context.Context) error {
 	return err
 }
 
-// expectations returns the files that the claim has not protected since they were written, and the expectations of
-// the work. Orphan removal may have deleted such files, if an operator has overridden its minimum age. If the round can
-// write a missing file again, the error is ErrInvalidated.
+// expectations returns the checks that confirmStorage runs before a commit. They cover the files that the claim has not
+// protected ever since they were written. Orphan removal may have deleted such files, if an operator has overridden its
+// minimum age. The work can add checks of its own; see Confirmer.
+//
+// If a file is missing and the round can write it again, its check returns ErrInvalidated.
 func (t *transaction) expectations() (all []Expectation) {
 	r := t.round
+
+	// The files that the work declared with UseEarlierFiles must exist and have the declared sizes.
 	for _, path := range slices.Sorted(maps.Keys(r.earlierFiles)) {
 		all = append(all, Expectation{Path: path, Check: func(size int64, exists bool) error {
 			if !exists {
@@ -77,6 +89,7 @@ func (t *transaction) expectations() (all []Expectation) {
 		}})
 	}
 
+	// The round's own files need a check only if the claim has been free since the work began.
 	if t.preparedIn != r.holds {
 		for _, path := range r.Files.Created() {
 			all = append(all, Expectation{Path: path, Check: func(_ int64, exists bool) error {

@@ -14,37 +14,41 @@ import (
 // ErrYielded means that the round has released the claim for a waiting writer.
 var ErrYielded = errors.New("the claim was yielded to a waiting writer")
 
-// errNotRecent means that the round must acquire the claim again before it changes anything, as after a yield.
+// errNotRecent means that a claim on a ColdFront mesh was granted too long ago to be trusted; see Claim.IsRecent. It
+// wraps ErrYielded, because the round must acquire the claim again before it changes anything, as after a yield.
 var errNotRecent = outcome.Mark(ErrYielded, errors.New("ColdFront has not granted the claim recently"))
 
-// errLagging is errNotRecent for a claim that ColdFront was asked to grant again and again. A long wait or
-// a long rewrite does not explain it, so replication between the nodes must be slow.
+// errLagging means that replication between the nodes of a ColdFront mesh is too slow for a safe commit. The claim is
+// not recent although it was acquired with ClaimRequest.KeepRecent, so neither a long wait nor a long rewrite explains
+// its age. It wraps errNotRecent.
 var errLagging = outcome.Mark(errNotRecent, errors.New("ColdFront takes too long to grant the claim"))
 
-// contentionPollInterval is how often an overdue hold looks for a waiting writer.
+// contentionPollInterval is how often a round that has held the claim for too long checks whether a writer is waiting.
 const contentionPollInterval = 200 * time.Millisecond
 
-// yieldGrace is how long a yield waits for a delete that is in flight. Canceling a request does not keep
-// the object store from executing it, so that is the last resort.
+// yieldGrace is how long a round that has to yield lets a delete request finish before it cancels the request.
+// Canceling is the last resort, because the object store may still execute the delete after the claim is released.
 const yieldGrace = 2 * time.Second
 
-// hold is one acquisition of the claim. A goroutine of its own ends it when the round has to yield, so
-// the bound does not depend on what the round is waiting for.
+// hold is one period in which a round holds the claim, from acquiring it to releasing it. A round has several holds if
+// it yields. A background goroutine releases the claim when the round has to yield, so a writer's wait does not depend
+// on what the round is doing or waiting for.
 type hold struct {
 	claim    Claim
 	log      zerolog.Logger
 	acquired time.Time
 
-	isKeptRecent bool // see ClaimRequest.KeepRecent
+	isKeptRecent bool // the claim was acquired with ClaimRequest.KeepRecent
 
-	ctx     context.Context // canceled when the hold is to end; with ErrYielded if it yields
+	ctx     context.Context // canceled when the hold is to end; the cause is ErrYielded if it yields
 	cancel  context.CancelCauseFunc
-	watcher sync.WaitGroup
+	watcher sync.WaitGroup       // the goroutine that yieldAfter starts
 	pinned  sync.Mutex           // locked while the claim must not be released
 	release func() time.Duration // idempotent; returns how long the claim was held
 }
 
-// newHold takes over a claim. onLoss is called if the claim is lost before it is released.
+// newHold starts the hold of a claim that was just acquired. The caller must call hold.end, which releases the claim.
+// onLoss is called if the claim is lost before it is released.
 //
 //nolint:contextcheck // The claim's context is a child of ctx.
 func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(cause error)) *hold {
@@ -64,7 +68,18 @@ func newHold(ctx context.Context, claim Claim, log zerolog.Logger, onLoss func(c
 	return h
 }
 
-// yieldAfter makes the hold yield to the first writer that waits after limit, or after a backoff.
+// yieldAfter starts a goroutine that releases the claim as soon as another writer is waiting, but not before limit has
+// passed. A signal on backoffs, which means that the work is waiting to retry something, ends that period early. The
+// round's work is not interrupted.
+//
+// For example, the limit is the default max_hold of 15s, and a rewrite takes 60s:
+//
+//   - If a writer queues at 5s, it gets the claim at 15s.
+//   - If a writer queues at 40s, it gets the claim at the next poll, within 200ms.
+//   - If no writer queues, the round keeps the claim and commits at 60s.
+//
+// In the first two cases, the rewrite still finishes at 60s. The round then queues for the claim, reloads the table,
+// rebases its work on the writer's commit, and commits.
 func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 	h.watcher.Go(func() {
 		select {
@@ -77,6 +92,7 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 			return
 		}
 
+		// Cancel first, so that no further commit or delete starts. Then wait for any that is in flight.
 		h.cancel(ErrYielded)
 		h.pinned.Lock()
 		defer h.pinned.Unlock()
@@ -84,13 +100,16 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 	})
 }
 
-// awaitWriter reports whether another writer may want the claim by the deadline. It is for a round that has nothing
-// else to do, so it polls more often.
+// awaitWriter blocks until another writer may be waiting for the claim, or until the deadline. It reports whether a
+// writer may be waiting, or the hold has already yielded to one. The caller has nothing else to do, so it polls eight
+// times as often as yieldAfter.
 func (h *hold) awaitWriter(deadline time.Time) bool {
 	return h.awaitContention(contentionPollInterval/8, time.After(time.Until(deadline))) || h.hasYielded()
 }
 
-// awaitContention reports whether another writer may be waiting before the hold ends, or at the timeout.
+// awaitContention polls the claim at the given interval, and returns true as soon as another writer may be waiting for
+// it. A failed poll counts as a waiting writer. It returns false if the hold ends, or if a last poll at the timeout
+// finds nobody. A nil timeout never fires.
 func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time) bool {
 	for isLast := false; ; {
 		contended, err := h.claim.Contended(h.ctx)
@@ -117,8 +136,9 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 
 func (h *hold) hasYielded() bool { return errors.Is(context.Cause(h.ctx), ErrYielded) }
 
-// checkExclusive returns an error that wraps ErrYielded if the hold has yielded, or if its claim is no longer recent.
-// Another writer may then have held the claim since this hold began.
+// checkExclusive returns an error that wraps ErrYielded if another writer may have held the claim since this hold
+// began. That is the case if the hold has yielded, or if its claim is no longer recent. It sends no request, so it does
+// not detect a lost claim; verify does.
 func (h *hold) checkExclusive() error {
 	switch {
 	case h.hasYielded():
@@ -132,7 +152,9 @@ func (h *hold) checkExclusive() error {
 	return nil
 }
 
-// verify verifies the claim and returns the deadline for a request. A claim that was yielded is not lost.
+// verify asks the lock's backend whether the claim is still held, and returns the deadline by which a commit or delete
+// must finish. If the hold has yielded, the error is ErrYielded rather than ErrClaimLost, because the round can acquire
+// the claim again.
 func (h *hold) verify(ctx context.Context) (time.Time, error) {
 	h.pinned.Lock()
 	defer h.pinned.Unlock()
@@ -142,8 +164,9 @@ func (h *hold) verify(ctx context.Context) (time.Time, error) {
 	return h.claim.Verify(ctx)
 }
 
-// pin calls do and keeps the claim until it returns. Every commit request and every delete under the claim runs
-// through it. It returns the error of checkExclusive instead, if there is one.
+// pin calls do, and keeps the hold from yielding the claim until do returns. Every commit request and every delete
+// under the claim runs through pin, so that none is in flight when another writer gets the claim. If the hold has
+// already yielded or its claim is no longer recent, pin returns an error that wraps ErrYielded without calling do.
 func (h *hold) pin(do func() error) error {
 	h.pinned.Lock()
 	defer h.pinned.Unlock()
@@ -153,7 +176,9 @@ func (h *hold) pin(do func() error) error {
 	return do()
 }
 
-// cancelLater returns a child of ctx that ends a grace period after trigger does, with the same cause.
+// cancelLater returns a child of ctx that is canceled once trigger has been done for the duration grace, with the cause
+// of trigger. It gives an operation time to finish before it is interrupted. The caller must call the returned
+// function.
 func cancelLater(ctx, trigger context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(trigger, func() {

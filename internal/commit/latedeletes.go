@@ -12,25 +12,30 @@ import (
 	"compactor/internal/outcome"
 )
 
-// Rewrite is Prepared work that replaces data files. With Config.StaleWriters, a writer that has read the table
-// before its commit can delete rows from the replaced files afterward. docs/adr/0036-late-deletes-are-rebased.md
-// has the design.
+// Rewrite is implemented by Prepared work that replaces data files, so that it can repair late deletes. With
+// Config.StaleWriters, a writer can read the table before the rewrite commits, and commit deletes against the replaced
+// files afterward. Such late deletes have no effect until they are applied to the new files.
+// docs/adr/0036-late-deletes-are-rebased.md has the design.
 type Rewrite interface {
-	// RebaseLateDeletes is called after the commit, like Work.Prepare. It prepares the deletes of the same rows
-	// from the new files. If there are only lost deletes that it cannot rebase, the error wraps ErrBroken.
+	// RebaseLateDeletes is called in further rounds after the rewrite has committed, in place of Work.Prepare. It looks
+	// for late deletes in r.Table, and prepares a commit that deletes the same rows from the new files. It returns nil
+	// if there are no late deletes. If it finds some but can rebase none of them, the error wraps ErrBroken.
 	RebaseLateDeletes(ctx context.Context, r *Round) (Prepared, error)
 }
 
 const (
-	// A writer is invisible between reading the table and queuing for the claim. A rewrite allows writerDelay for
-	// that before and after its commit, and maxWriterDelay after its commit on a table that gets deletes.
-	writerDelay    = time.Second
+	// writerDelay is the time that a writer is assumed to need from reading the table to queuing for the claim. Nothing
+	// reveals the writer during that time, so a rewrite watches for writers for this long before and after its commit.
+	writerDelay = time.Second
+	// maxWriterDelay is how long a rewrite watches for writers after its commit if the table's history has deletes.
 	maxWriterDelay = 5 * time.Second
-	// yieldingAttempts is how many attempts of a rewrite let waiting writers go first.
+	// yieldingAttempts is how many times a finished rewrite lets waiting writers commit first. After that many attempts
+	// it commits anyway, because busy writers would otherwise keep it from ever committing.
 	yieldingAttempts = 3
 )
 
-// exposedRewrite returns the work if writers can commit late deletes against it, and otherwise nil.
+// exposedRewrite returns the transaction's work if that work is at risk of late deletes: it replaces data files, and
+// Config.StaleWriters is set. Otherwise it returns nil.
 func (t *transaction) exposedRewrite() Rewrite {
 	if work, ok := t.work.(Rewrite); ok && t.committer.cfg.StaleWriters {
 		return work
@@ -38,7 +43,11 @@ func (t *transaction) exposedRewrite() Rewrite {
 	return nil
 }
 
-// yieldToStaleWriters releases the claim and returns ErrYielded if a writer should commit before the work does.
+// yieldToStaleWriters lets a waiting writer commit before a rewrite does, so that the writer's deletes do not name
+// files that have been replaced. It watches for a writer until the claim has been held for writerDelay. If a writer
+// waits, it releases the claim and returns ErrYielded.
+//
+// It returns nil at once if the work is not at risk of late deletes, or after yieldingAttempts attempts.
 func (t *transaction) yieldToStaleWriters() error {
 	h := t.round.hold
 	if t.exposedRewrite() == nil || t.committer.retries.attempts >= yieldingAttempts || !h.awaitWriter(h.acquired.Add(writerDelay)) {
@@ -48,9 +57,23 @@ func (t *transaction) yieldToStaleWriters() error {
 	return ErrYielded
 }
 
-// followWriters queues behind each writer that may have read the table before the committed rewrite, and rebases its
-// deletes. It waits for writers with the claim held, so that it is next in the queue. A crash leaves lost deletes,
-// which the next run reports.
+// followWriters repairs late deletes after a rewrite has committed. A late delete comes from a writer that read the
+// table before the commit, and names a data file that the rewrite has replaced. For a few seconds, followWriters queues
+// for the claim behind each writer, and commits that writer's deletes against the new files. It holds the claim while
+// it watches for writers, so that it is next in the queue.
+//
+// For example, a rewrite concatenates files A and B, of 100 rows each, into C. The table has had deletes before, so the
+// watch lasts 5s:
+//
+//	-0.2s  A writer reads the table, and decides to delete position 7 of B.
+//	 0.0s  The rewrite commits. A first round finds no late delete, and watches for writers.
+//	 0.5s  The writer queues. The round releases the claim, and the writer commits its delete against B.
+//	 0.6s  A second round finds that delete, and commits a delete of position 107 of C.
+//	 0.7s  A third round finds nothing, and watches for writers until 5.0s.
+//	 5.0s  A last round finds nothing.
+//
+// The error wraps ErrBroken if a late delete could not be rebased. After a crash, the deletes stay lost, and the next
+// run reports them.
 func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 	c := t.committer
 	c.retries.reset()
@@ -87,7 +110,8 @@ func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
 	return lost
 }
 
-// followPeriod returns how long a rewrite waits for writers after its commit.
+// followPeriod returns how long a rewrite watches for late deletes after its commit. The period is longer if any
+// snapshot in the branch's history may have deleted rows.
 func followPeriod(tbl *table.Table) time.Duration {
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		if history.MayDeleteRows(s) {

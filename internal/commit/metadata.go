@@ -21,10 +21,13 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// CheckMetadata returns ErrBroken if package check finds an error in the manifests of the branch that tbl presents.
-// A rewrite could turn such an error into wrong rows under valid metadata, and an expiration would remove the
-// snapshots that the recovery needs. where is the condition that limits the step, or "". checked lists manifests
-// that an earlier run has checked and that the step does not depend on, and may be nil.
+// CheckMetadata returns ErrBroken if package check finds an error in the manifests of the current snapshot of tbl.
+// Steps call it before they change a table. A rewrite could turn such an error into wrong rows under valid metadata,
+// and an expiration would remove the snapshots that the recovery needs.
+//
+// Two arguments exclude manifests from the check. where is the step's row filter, or "": data manifests that cannot
+// match it are not read. checked lists manifests that an earlier run has checked and that the step does not depend on,
+// and may be nil.
 func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where string, checked *snapshot.Cold) error {
 	head := tbl.CurrentSnapshot()
 	if head == nil {
@@ -56,6 +59,8 @@ func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where s
 	if len(findings) == 0 {
 		return nil
 	}
+
+	// The findings prove nothing if the snapshot has expired during the check.
 	if latest, err := c.ReloadMain(ctx); err != nil || latest.SnapshotByID(head.SnapshotID) == nil {
 		return err // The files of an expired snapshot may be missing.
 	}
@@ -63,11 +68,12 @@ func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where s
 	return fmt.Errorf("%s %s: %s; nothing was committed; run compactor check %s: %w", f.FileType, f.File, f.Message, textfmt.ShellQuote(c.Name()), outcome.ErrBroken)
 }
 
-// checkServedSchema returns ErrSkipped if a catalog server returns other field IDs than the table's metadata file
-// has. A rewrite would take the stored columns for dropped ones, and its verification would agree. AWS Glue's REST
-// endpoint is reported to renumber nested fields (duckdb/duckdb-iceberg#1403).
+// checkServedSchema returns ErrSkipped if the schema that a catalog server returns has other field IDs than the table's
+// metadata file. A rewrite would treat the stored columns as dropped and lose their values, and its verification would
+// not notice. AWS Glue's REST endpoint is reported to renumber nested fields (duckdb/duckdb-iceberg#1403).
 //
-// Some servers keep no file that clients can read. Their response is then the only definition of the table.
+// Some servers keep no metadata file that clients can read. The server's response is then the only definition of the
+// table, and the check passes.
 func checkServedSchema(ctx context.Context, tbl *table.Table) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil || tbl.MetadataLocation() == "" {

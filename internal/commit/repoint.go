@@ -21,8 +21,9 @@ type Repointer interface {
 	Repoint(ctx context.Context, from string, target *table.Table) error
 }
 
-// CheckRepointable is like CheckWritable for a catalog entry that points to target. In particular, it
-// rejects a version that has successors in storage, because the next commit would fork the history.
+// CheckRepointable returns an error if the table's catalog entry must not be pointed at target, the table as loaded
+// from another metadata file. It checks the catalog and the ownership of target, as CheckWritable does. In particular,
+// it rejects a version that has successors in storage, because the next commit would fork the history.
 func (c *Committer) CheckRepointable(ctx context.Context, target *table.Table) error {
 	if err := c.CheckCommittable(ctx, target); err != nil {
 		return err
@@ -30,15 +31,17 @@ func (c *Committer) CheckRepointable(ctx context.Context, target *table.Table) e
 	return ownership.NewChecker(c.cfg.Ownership, func(context.Context) (*table.Table, error) { return target, nil }).CheckCommit(ctx, target)
 }
 
-// LoadBeforeRepoint is like ReloadMain for a committer that began with the target of Repoint. The catalog's version
-// may precede that target without being stale.
+// LoadBeforeRepoint loads the version that the catalog currently points to, so that the caller can compare it with the
+// target of Repoint. Unlike ReloadMain, it accepts a version that is older than the table that was passed to Begin.
+// That table is the target, which the catalog's version may precede without being stale.
 func (c *Committer) LoadBeforeRepoint(ctx context.Context) (*table.Table, error) {
 	c.newest = version{}
 	return c.ReloadMain(ctx)
 }
 
-// Repoint acquires the claim, and sends one compare-and-swap of the table's metadata location. It does
-// not load the table. No file is written or deleted, so a crash leaves either location.
+// Repoint points the table's catalog entry at the metadata file of target, if the entry still points to the location
+// from. It acquires the claim, and sends one compare-and-swap. It does not load the table, and writes and deletes no
+// file. After a crash, the entry has either the old or the new location.
 //
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict or ErrAmbiguous.
 func (c *Committer) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
@@ -69,7 +72,9 @@ func (c *Committer) Repoint(ctx context.Context, cat Repointer, from string, tar
 	})
 }
 
-// resolveRepoint returns nil if the entry points to target although the request failed with cause.
+// resolveRepoint determines the outcome of a repoint request that failed with cause, by reading the catalog entry. It
+// returns nil if the request took effect anyway, and cause if the catalog definitely rejected the request. Otherwise
+// the error wraps ErrConflict, or ErrAmbiguous if the outcome is unknown.
 func (c *Committer) resolveRepoint(ctx context.Context, cat Repointer, target *table.Table, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.ResolveTimeout)
 	defer cancel()

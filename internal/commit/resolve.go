@@ -23,9 +23,12 @@ const (
 	maxReloadBackoff = 4 * time.Second
 )
 
-// resolveRejection determines whether a rejected request was really a conflict. Some catalogs return
-// 400 Bad Request for an outdated sequence number or format version. A duplicate of an accepted request
-// gets the same response, so the outcome is unknown if the table cannot be loaded.
+// resolveRejection determines the outcome of a request that the catalog has rejected. Most rejections are final, and it
+// returns them unchanged.
+//
+// The exception is 400 Bad Request, which some catalogs return for an outdated sequence number or format version. A
+// duplicate of an accepted request gets the same response. If the table has changed or cannot be loaded, such a
+// rejection is therefore resolved like a conflict.
 func (t *transaction) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
 	c := t.committer
 	response, ok := errors.AsType[*catalog.CommitError](rejection)
@@ -39,12 +42,25 @@ func (t *transaction) resolveRejection(ctx context.Context, req Request, rejecti
 	return verdict{notApplied: true}, rejection
 }
 
-// resolve determines the outcome of a request after an inconclusive response. It reloads the table
-// until the change appears, the branch moves so that the request can no longer apply, or ResolveTimeout
-// passes. It ignores cancellation, because no file may be deleted until the outcome is known.
+// resolve finds out whether a commit request was applied, after the inconclusive response cause. It reloads the table
+// until the change appears, the branch moves so that the request can no longer apply, or ResolveTimeout passes. It
+// returns a nil error only if the request was applied. It ignores the cancellation of ctx, because no file may be
+// deleted until the outcome is known.
 //
-// conflict is true if the catalog reported a conflict. That alone is inconclusive: a proxy that resends
-// an accepted request also receives a conflict.
+// conflict is true if the catalog reported a conflict. That alone is inconclusive: a proxy that resends an accepted
+// request also receives a conflict.
+//
+// For example, a request to add snapshot 11 on top of snapshot 10 times out. resolve reloads the table at once, and
+// then after pauses of 0.1s, 0.2s, 0.4s and so on, up to 4s:
+//
+//   - If the table has snapshot 11, the request was applied, even if other commits have followed.
+//   - If the branch is at another writer's snapshot 12, and there is no 11, the request can never apply, because it
+//     asserts 10. The error wraps ErrConflict, and the caller rebases on 12.
+//   - If the branch is still at 10 after the default timeout of 20s, the request may yet arrive. The error wraps
+//     ErrAmbiguous, and the round keeps its files.
+//
+// After a reported conflict, a table that stays unchanged ends the search sooner: at the fifth load, after 1.5s, with
+// ErrConflict. The round keeps its files in that case too.
 func (c *Committer) resolve(ctx context.Context, req Request, cause error, conflict bool) (verdict, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.ResolveTimeout)
 	defer cancel()
@@ -68,6 +84,7 @@ func (c *Committer) resolve(ctx context.Context, req Request, cause error, confl
 			applied, id, err = req.change.IsApplied(ctx, req, current)
 		}
 
+		// A case that does not return leaves the outcome open until the next reload.
 		switch {
 		case conflict && errors.Is(err, icebergcatalog.ErrNoSuchTable):
 			return verdict{}, fmt.Errorf("commit %s: rejected by the catalog, and the table no longer exists; %s: %w", name, keptFiles, cause)

@@ -12,37 +12,42 @@ import (
 )
 
 const (
-	immediateRetries = 2 // retries that need no backoff
-	backoffStep      = 10 * time.Millisecond
+	immediateRetries = 2                     // how many retries start without a backoff
+	backoffStep      = 10 * time.Millisecond // after n attempts, a later retry waits for up to n times this duration
 
-	// Bounds of the further delay after a throttled request.
+	// Bounds of the delay that is added to the backoff after a throttled request.
 	minThrottleBackoff = 250 * time.Millisecond
 	maxThrottleBackoff = 8 * time.Second
 )
 
-// retryBudget limits and paces a step's attempts without progress, whether they end in a conflict, a throttled
-// request, a yield or invalidated work.
+// retryBudget decides whether a step may try again, and how long it must wait first. It counts the attempts since the
+// step last made progress, whether they ended in a conflict, a throttled request, a yield or invalidated work.
 type retryBudget struct {
 	maxAttempts int
 	timeout     time.Duration
 
-	attempts  int
-	started   time.Time // of the timeout; zero until the first request or invalidated work
+	attempts  int       // that have failed since the last progress
+	started   time.Time // when the timeout began; zero until the first request or invalidated work
 	isLagging bool      // an attempt has ended with errLagging
 }
 
-// reset records progress.
+// reset restores the full budget of attempts and time. It is called whenever the step has made progress.
 func (b *retryBudget) reset() { *b = retryBudget{maxAttempts: b.maxAttempts, timeout: b.timeout} }
 
-// start starts the timeout, unless it is running.
+// start starts the clock that limits the duration of retries, unless that clock is already running.
 func (b *retryBudget) start() {
 	if b.started.IsZero() {
 		b.started = time.Now()
 	}
 }
 
-// spend counts an attempt that ended with cause, and returns the delay before the next attempt if that is allowed.
-// Delays are random, so that competing writers do not retry in lockstep.
+// spend counts an attempt that failed with cause. It returns how long to wait before the next attempt, and whether the
+// budget allows one. Delays are random, so that competing writers do not retry in lockstep.
+//
+// For example, the first two conflicts are retried at once. The third waits for up to 30ms, and the tenth for up to
+// 100ms. Throttled requests also wait for about 0.25s, 0.25s, 0.5s, 1s, 2s, 4s and then 8s each, or longer if the
+// catalog asks for that. With the default timeout of one minute, the step gives up after about 56s, because another
+// delay of 8s would exceed the timeout.
 func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
 	b.attempts++
 	if b.attempts > immediateRetries {
@@ -63,11 +68,13 @@ func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
 	return delay, b.attempts < b.maxAttempts && elapsed+delay < b.timeout
 }
 
-// checkLag handles an attempt that ended with cause because replication on a ColdFront mesh lags. For any other cause, it
-// does nothing. It returns nil if another attempt may follow, so that the step still commits if the lag ends.
+// checkLag decides whether a step keeps retrying while replication on a ColdFront mesh lags. cause is the error of the
+// last attempt. checkLag returns nil if cause is not errLagging, or if another attempt may follow, so that the step
+// still commits if the lag ends.
 //
-// Unlike a writer's turn, lag can last for hours. The step therefore stops at its deadline, even though that discards its
-// work. The error has a limitation, which makes a scheduled run wait quietly at first.
+// Unlike another writer's turn, lag can last for hours. checkLag therefore returns an error at the step's deadline or
+// last attempt, even though that discards the work. The error carries outcome.LimitationReplicationLag, so a scheduled
+// run reports the work as postponed, and fails only if the lag persists.
 func (c *Committer) checkLag(ctx context.Context, cause error) error {
 	if !errors.Is(cause, errLagging) {
 		return nil
@@ -77,7 +84,7 @@ func (c *Committer) checkLag(ctx context.Context, cause error) error {
 		c.retries.isLagging = true
 	}
 
-	// No later run could rebase late deletes, so that work has no deadline, and its failure is never quiet.
+	// No later run could rebase late deletes, so that work ignores the deadline, and its error has no limitation.
 	hasAttempts := c.retries.attempts+1 < c.retries.maxAttempts
 	if hasAttempts && (c.isFollowing || c.CheckTime(ctx) == nil) {
 		return nil
@@ -93,7 +100,8 @@ func (c *Committer) checkLag(ctx context.Context, cause error) error {
 	return outcome.WithLimitation(outcome.LimitationReplicationLag, err)
 }
 
-// exhausted returns the error that ends a step whose last attempt ended with cause.
+// exhausted returns the error with which a step gives up once it has no retries left. cause is the error of the last
+// attempt. The result wraps ErrConflict if cause does, and ErrPartial otherwise.
 func (b *retryBudget) exhausted(cause error) error {
 	class := outcome.ErrPartial
 	if errors.Is(cause, outcome.ErrConflict) {

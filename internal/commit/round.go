@@ -21,29 +21,32 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// Round is one attempt to make a commit. It usually acquires the claim once. Its exported fields and
-// methods are for Work.Prepare and its result.
+// Round is one cycle of acquiring the claim, preparing work, committing at most once and releasing the claim. It
+// acquires the claim more than once if it yields. The exported fields and methods are for Work.Prepare, and for the
+// Prepared that it returns.
 type Round struct {
 	Number int // counts from 1
-	// Table is the version that the work reads. It was loaded under the claim. With ClaimCommit, it is nil
-	// unless the work sets it.
+	// Table is the version of the table that the work reads. With ClaimWork, it was loaded under the claim. With
+	// ClaimCommit, it is nil unless the work sets it.
 	Table *table.Table
 	// Files records what the work writes. The round deletes the files that it does not commit.
 	Files  *tableio.Files
-	Result result.Round
+	Result result.Round // the round's entry in the step's report
 
 	committer *Committer
 	started   time.Time
 
 	writtenAt    time.Time        // wall clock time before the first file was written
-	earlierFiles map[string]int64 // see UseEarlierFiles
+	earlierFiles map[string]int64 // sizes in bytes, by path; see UseEarlierFiles
 
-	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a loss
-	cancelWork context.CancelCauseFunc // called when a claim is lost
-	backoffs   chan struct{}           // signals that the work waits to try again
+	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a lost claim
+	cancelWork context.CancelCauseFunc // cancels the work's context; called when the claim is lost
+	backoffs   chan struct{}           // signals that the work is in a backoff, so that the hold may yield early
 	hold       *hold                   // nil while the claim is not held
 	holds      int                     // how often the claim was acquired
-	commitHold time.Duration           // least duration of the last hold that was only for the commit; zero before
+	// commitHold is how long a hold lasts at least before it yields. It is zero until the round acquires the claim for
+	// finished work or for a retry. It is then MinCommitHold, and doubles whenever it was too short.
+	commitHold time.Duration
 }
 
 func (c *Committer) newRound() *Round {
@@ -56,9 +59,9 @@ func (r *Round) Elapsed() time.Duration {
 	return time.Since(r.started) - time.Duration(r.Result.ClaimWait)
 }
 
-// UseEarlierFiles declares that the commit references files that were written before the round, from the
-// given time on. sizes has their sizes in bytes, by path. The commit fails if one of them is missing or has
-// another size, and once they are old enough for orphan removal.
+// UseEarlierFiles declares that the commit references files that Round.Files has not recorded, such as the outputs of
+// workers. sizes has their sizes in bytes, by path, and writtenAt is when the writing began. The commit then fails if
+// one of the files is missing or has another size, or if the files are old enough for orphan removal.
 func (r *Round) UseEarlierFiles(sizes map[string]int64, writtenAt time.Time) {
 	r.earlierFiles = sizes
 	r.writtenAt = writtenAt.Round(0)
@@ -76,13 +79,15 @@ func (r *Round) Summary(tbl *table.Table) iceberg.Properties {
 	return summary
 }
 
-// NewSnapshot returns the change of a commit that adds one snapshot with the round's Summary.
+// NewSnapshot returns the Change that Prepared.Stage should return for a commit that adds one snapshot. The snapshot
+// must have the properties of Round.Summary, by which it is recognized if the catalog's response is lost.
 func (r *Round) NewSnapshot() Change {
 	return snapshotChange{runID: r.committer.cfg.RunID, round: r.label()}
 }
 
-// label returns the value of history.KeyRound. It is unique within a run, so that an earlier commit is
-// never mistaken for one whose outcome is unknown.
+// label returns the name of the round in its snapshot's summary (history.KeyRound), such as "2" for a compaction, or
+// "manifests" and "manifests-2" for another step. The name is unique within a run, so that an earlier commit is never
+// mistaken for a commit whose outcome is unknown.
 func (r *Round) label() string {
 	switch step := r.committer.Result.Step; {
 	case step == result.StepCompact || step == result.StepPublish:
@@ -94,10 +99,13 @@ func (r *Round) label() string {
 	}
 }
 
-// Guard verifies the claim and calls effect, which changes storage without a commit. The claim is held
-// until effect returns, which it must by the deadline. Its context ends with ErrYielded shortly after the
-// round has to yield. Work.Prepare should return that error, which ends the round but not the step. Guard
-// also returns it, without calling effect, if the claim is no longer recent.
+// Guard runs effect, which changes storage without a commit, under the protection of the claim. Orphan removal deletes
+// its files this way. Guard verifies the claim first, and does not yield it until effect returns. effect must return by
+// the deadline that it receives. Its success counts as progress, which restores the step's retries.
+//
+// If the round has to yield during effect, the context of effect is canceled with ErrYielded after yieldGrace. If the
+// round has already yielded, or the claim is no longer recent, Guard returns ErrYielded without calling effect.
+// Work.Prepare should return that error, which ends the round but not the step.
 func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, deadline time.Time) error) error {
 	h := r.hold
 	deadline, err := h.verify(ctx)
@@ -116,10 +124,12 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 	return err
 }
 
-// CheckNotExpired returns ErrInvalidated if one of the failures is a missing file, and the snapshot that the
-// work reads has expired. Other writers have then replaced and deleted the file, and the table is intact.
+// CheckNotExpired tells a concurrent expiration from a broken table. It returns ErrInvalidated if one of the failures
+// is a missing file, and the snapshot that the work reads has expired. Other writers have then replaced and deleted the
+// file, and the work can be prepared again. Otherwise it returns nil.
 //
-// The round checks the errors that end it. Work checks the errors that it would otherwise only report.
+// The round itself checks any error that Work.Prepare returns. Work calls CheckNotExpired for errors that it would only
+// report, such as those of single file groups.
 func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	isMissing := func(err error) bool { return errors.Is(err, fs.ErrNotExist) && !outcome.IsTerminal(err) }
 	if r.Table == nil || r.Table.CurrentSnapshot() == nil || !slices.ContainsFunc(failures, isMissing) {
@@ -133,7 +143,8 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	return nil
 }
 
-// execute prepares and commits work, and then deletes the files that were not committed.
+// execute runs the whole round. It prepares and commits the work, repairs late deletes if the work is at risk of them,
+// and finally deletes the files that were not committed.
 func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	t := &transaction{round: r, committer: r.committer, sampled: map[string]bool{}}
 	err := r.commit(ctx, t, scope, prepare)
@@ -144,7 +155,8 @@ func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.C
 	return err
 }
 
-// commit runs t, and releases the claim even after a panic.
+// commit prepares and commits the work through t, and releases the claim even after a panic. It returns nil if the work
+// was committed or there was nothing to commit. The work runs under a context that is canceled if the claim is lost.
 func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	r.stepCtx = ctx
 	r.backoffs = make(chan struct{}, 1)
@@ -155,6 +167,9 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	if errors.Is(err, ErrNothingToCommit) {
 		return nil
 	}
+
+	// Find the real cause of a failure while the round still has its claim: a lost claim, an expired snapshot or a
+	// conflict.
 	err = r.classify(ctx, err)
 	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
 	if errors.Is(err, ErrInvalidated) && t.conflicted {
@@ -163,6 +178,7 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	return err
 }
 
+// end releases the claim, cancels the work's context, and adds the round to the step's result.
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
@@ -177,7 +193,9 @@ func (r *Round) end() {
 	}
 }
 
-// classify adds ErrClaimLost to an error that the loss of the claim may have caused.
+// classify wraps err, the error of the round's work, in ErrClaimLost if the claim was lost, because the loss may have
+// caused the error. ctx is the work's context. It returns err unchanged if the whole step was canceled, or if err
+// already describes the state of the table or its claim.
 func (r *Round) classify(ctx context.Context, err error) error {
 	if err == nil || r.stepCtx.Err() != nil || outcome.IsTerminal(err) {
 		return err
@@ -195,19 +213,23 @@ func (r *Round) classify(ctx context.Context, err error) error {
 	return err
 }
 
-// holdsClaim reports whether the round is known to have held the claim without a break since it last acquired it.
+// holdsClaim reports whether the round holds the claim, has not yielded it, and can still rely on it (Claim.IsRecent).
+// If not, the round must acquire the claim again and reload the table. It sends no request.
 func (r *Round) holdsClaim() bool { return r.hold != nil && r.hold.checkExclusive() == nil }
 
 const (
-	// MinCommitHold is the least time for which a round that has finished its work keeps the claim. A
-	// shorter MaxHold would otherwise keep it from ever committing.
+	// MinCommitHold is how long a round that acquires the claim to commit finished work keeps it before yielding, even
+	// if Config.MaxHold is shorter. A very short MaxHold would otherwise keep the round from ever committing.
 	MinCommitHold = 2 * time.Second
-	// maxCommitHold is the limit up to which that time doubles whenever it was too short. Each writer that
-	// commits in between causes the request to be staged again, so a slow store needs a longer hold.
+	// maxCommitHold is the upper limit of the time that a round gets to commit finished work before it yields. That
+	// time starts at MinCommitHold, and doubles whenever it was too short. Each writer that commits in between causes
+	// the request to be staged again, so a slow store needs a longer hold.
 	maxCommitHold = 32 * time.Second
 )
 
-// acquire acquires the claim. finishing is true if the round has already done its work.
+// acquire waits for the claim and starts a new hold, after ending any previous hold. It also decides when the new hold
+// yields to a waiting writer. finishing is true if the round has already done its work, and needs the claim only to
+// commit.
 func (r *Round) acquire(finishing bool) error {
 	c := r.committer
 	r.release()
@@ -230,15 +252,19 @@ func (r *Round) acquire(finishing bool) error {
 	r.Result.Yields = r.holds
 	r.holds++
 
+	// Start the hold. Losing the claim cancels the work, but yielding does not.
 	r.hold = newHold(r.stepCtx, claim, c.Log, r.cancelWork)
 	r.hold.isKeptRecent = isRetry
 	select {
-	case <-r.backoffs: // It was before this hold.
+	case <-r.backoffs: // Discard the signal of a backoff that preceded this hold.
 	default:
 	}
+
+	// Decide when to yield. If neither case applies, the round keeps the claim throughout.
 	switch {
 	case c.cfg.StaleWriters && !finishing:
-		// Writers that queue together have read the same snapshot, so their updates of one row would duplicate it.
+		// Yield without waiting for MaxHold, so that no queue forms. Writers that queue together have read the same
+		// snapshot, so their updates of one row would duplicate the row.
 		r.hold.yieldAfter(r.commitHold, r.backoffs)
 	case c.cfg.MaxHold > 0:
 		r.hold.yieldAfter(max(c.cfg.MaxHold, r.commitHold), r.backoffs)
@@ -246,7 +272,7 @@ func (r *Round) acquire(finishing bool) error {
 	return nil
 }
 
-// release releases the claim if it is held, and records the hold.
+// release releases the claim if the round has a hold, and adds the duration of the hold to the round's result.
 func (r *Round) release() {
 	if r.hold == nil {
 		return
@@ -257,6 +283,7 @@ func (r *Round) release() {
 	r.hold = nil
 }
 
+// noteBackoff signals that the work is waiting to retry something, so that the hold may yield early. It never blocks.
 func (r *Round) noteBackoff() {
 	select {
 	case r.backoffs <- struct{}{}:
@@ -264,8 +291,8 @@ func (r *Round) noteBackoff() {
 	}
 }
 
-// awaitRetry counts an attempt that ended with cause, and reports whether another is allowed. If so, it backs
-// off until that is due or ctx ends. It releases the claim for that time, unless the claim is kept throughout.
+// awaitRetry counts a commit attempt that failed with cause, and reports whether the step may try again. If so, it
+// first sleeps for the backoff, or until ctx ends. It releases the claim before it sleeps, unless Config.MaxHold is 0.
 func (r *Round) awaitRetry(ctx context.Context, cause error) bool {
 	delay, allowed := r.committer.retries.spend(cause)
 	if allowed && delay > 0 {

@@ -8,11 +8,11 @@ import (
 	"compactor/internal/backoff"
 )
 
-// Run runs rounds until work has nothing pending, a round fails, or Config.MaxRounds is reached. All
-// calls on a committer share that limit.
+// Run commits work in rounds, until work has nothing pending, a round fails, the step's time is up, or Config.MaxRounds
+// is reached. All calls on a committer share that limit. scope is the part of each round that the claim covers.
 //
-// The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous, ErrIntegrity, ErrSkipped or, if
-// other writers keep the step from committing, ErrPartial.
+// The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict, ErrAmbiguous, ErrIntegrity, ErrSkipped or the error of
+// Config.BeforeRound. It wraps ErrPartial if other writers keep the step from committing.
 func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 	c.allowsOvertime = false
 	for c.cfg.MaxRounds == 0 || c.countedRounds < c.cfg.MaxRounds {
@@ -20,6 +20,8 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 			return err
 		}
 
+		// Stop if the step's time is up. The first round starts regardless, so that every step makes progress, and so
+		// may one round of overtime. Cancellation has no such exceptions.
 		n := c.nextRound()
 		isFirst := !c.hasRun
 		c.hasRun = true
@@ -31,7 +33,9 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 		}
 
 		err := c.newRound().execute(ctx, scope, work.Prepare)
-		// The next run would not know why this round was discarded, and would lose the same work again.
+
+		// Requeued work gets another round even if time is up. The next run would not know why this round was
+		// discarded, and would lose the same work again.
 		c.allowsOvertime = errors.Is(err, ErrRequeued)
 		if err := c.afterRound(ctx, n, err); err != nil {
 			return fmt.Errorf("round %d: %w", n, err)
@@ -40,8 +44,9 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 	return nil
 }
 
-// RunOnce makes at most one commit, regardless of Config.MaxRounds and Config.BeforeRound. prepare is
-// as in Work. It returns the same errors as Run.
+// RunOnce makes at most one commit, of the work that prepare returns; see Work.Prepare. It calls prepare again in a new
+// round if other writers invalidate the work, or if prepare returns ErrYielded. It ignores Config.MaxRounds and
+// Config.BeforeRound, and otherwise returns the same errors as Run.
 func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	for {
 		r := c.newRound()
@@ -52,17 +57,20 @@ func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(conte
 	}
 }
 
-// AllowOvertime lets the next round start even if Config.BeforeRound ends the step, at most once in a step. Work.Pending
-// calls it after costly preparations that would otherwise be lost.
+// AllowOvertime lets the next round of Run start even if the step's time is up (Config.BeforeRound). A step gets at
+// most one such round. Work.Pending calls it after costly preparations that would otherwise be lost, such as copying
+// orphans to the trash.
 func (c *Committer) AllowOvertime() { c.allowsOvertime = true }
 
-// IsOvertime reports whether Config.BeforeRound has ended the step, which has one more round for requeued or prepared work.
+// IsOvertime reports whether the step is in the one extra round that may start after its time is up
+// (Config.BeforeRound). A step gets that round if its work was requeued, or if it has called AllowOvertime.
 func (c *Committer) IsOvertime() bool { return c.isOvertime }
 
 // nextRound returns the number of the next round. Only rounds that acquire the claim count.
 func (c *Committer) nextRound() int { return len(c.Result.Rounds) + 1 }
 
-// CheckTime returns an error if ctx is done or Config.BeforeRound ends the step.
+// CheckTime returns an error if the step should start no further work: ctx is done, or Config.BeforeRound reports that
+// the step's time is up.
 func (c *Committer) CheckTime(ctx context.Context) error {
 	if ctx.Err() != nil || c.cfg.BeforeRound == nil {
 		return context.Cause(ctx)
@@ -70,8 +78,12 @@ func (c *Committer) CheckTime(ctx context.Context) error {
 	return c.cfg.BeforeRound()
 }
 
-// afterRound accounts for round n, which ended with err. It returns nil if another round may follow.
+// afterRound decides whether the step continues after round n has ended with err, which is nil after a success. It
+// returns nil if another round may follow, and otherwise the error that ends the step. If the round was invalidated or
+// has yielded, afterRound spends a retry and waits for the backoff.
 func (c *Committer) afterRound(ctx context.Context, n int, err error) error {
+	// Only an invalidation or a yield can be retried. A round counts toward Config.MaxRounds unless it was invalidated,
+	// never acquired the claim, or ran only because of late deletes.
 	switch {
 	case errors.Is(err, ErrInvalidated):
 		c.Log.Warn().Err(err).Int("round", n).Msg("other writers invalidated the round's work")
@@ -82,6 +94,7 @@ func (c *Committer) afterRound(ctx context.Context, n int, err error) error {
 		c.countedRounds++
 	}
 
+	// Progress restores the budget of retries. Any other round spends from it.
 	if err == nil || errors.Is(err, ErrRequeued) {
 		c.retries.reset()
 		return nil

@@ -17,23 +17,24 @@ import (
 	"compactor/internal/outcome"
 )
 
-// verdict is what is known about a request.
+// verdict is what is known about the outcome of a commit request. It comes with an error, which is nil if the request
+// was applied. After an error, the request may still have been applied unless notApplied is set.
 type verdict struct {
 	snapshotID int64          // head of the branch after the commit
-	metadata   table.Metadata // of a success response; nil if only a reload showed the commit
+	metadata   table.Metadata // from the success response; nil if only a reload showed the commit
 	notApplied bool           // the request was not and cannot be applied
 	// current is the table as reloaded under the claim. It is set only if a concurrent commit caused
 	// the request to fail.
 	current *table.Table
-	// throttled is set when the catalog asked for a retry. The outcome is then unresolved.
+	// throttled is the catalog's response if it asked for a retry. The outcome is then still unknown.
 	throttled *catalog.CommitError
 }
 
-// send checks the staged request, verifies the claim, and sends the request at most once. It returns
-// the request as it was sent.
+// send runs the last checks on the staged request, verifies the claim, and sends the request at most once. It returns
+// the request as it was sent, which may also attach the table's statistics, and what is known about its outcome.
 //
-// The error wraps ErrYielded or ErrClaimLost (nothing was sent), ErrConflict, ErrAmbiguous or the catalog's
-// rejection. The verdict is valid even with an error.
+// The error wraps ErrYielded or ErrClaimLost (nothing was sent), ErrConflict, ErrAmbiguous or the catalog's rejection.
+// The verdict is valid even with an error.
 func (t *transaction) send(ctx context.Context) (req Request, v verdict, err error) {
 	req = *t.request
 	v = verdict{notApplied: true}
@@ -50,6 +51,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 		return req, v, err
 	}
 
+	// Verify the claim as late as possible. Only the precheck follows, and it is bounded by the claim's deadline.
 	deadline, err := t.verifyClaim(ctx)
 	if err != nil {
 		return req, v, err
@@ -57,11 +59,13 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 	if v.current, err = t.precheck(ctx, deadline); err != nil {
 		return req, v, err
 	}
+
+	// This is the last chance to stop, because a request in flight ignores cancellation.
 	if ctx.Err() != nil {
 		return req, v, fmt.Errorf("commit %s: %w", t.committer.Name(), context.Cause(ctx))
 	}
 
-	// The claim stays until the outcome is known, so that the next holder sees a settled table.
+	// Keep the claim until the outcome is known, so that this request cannot change the table under the next holder.
 	err = t.round.hold.pin(func() (err error) {
 		v, err = t.exchange(ctx, req, deadline)
 		return err
@@ -69,11 +73,15 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 	return req, v, err
 }
 
-// checkBranchUnchanged reports a conflict, and returns the current table, if the first request for a
-// branch other than main is outdated. Its base is as old as the round.
+// checkBranchUnchanged reloads the table before a commit to a branch other than main, to detect concurrent changes that
+// the catalog would not reject. If the branch's ref or the table's last sequence number has changed, it returns the
+// current table and ErrConflict. Otherwise it returns a nil table.
 //
-// A requirement asserts only the snapshot ID of a ref. The catalog would let the request restore old
-// retention settings, or overwrite a tag that has replaced the branch.
+// A requirement asserts only the snapshot ID of a ref. The catalog would let the request restore old retention
+// settings, or overwrite a tag that has replaced the branch.
+//
+// The check is for the first request, whose base can be as old as the round. It is skipped after a conflict, which has
+// reloaded the table.
 func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, error) {
 	branch := branchview.Name(t.base)
 	if branch == table.MainBranch || t.conflicted {
@@ -93,7 +101,9 @@ func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, e
 		t.committer.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
 }
 
-// precheck runs the change's Prechecker, if it is one. After a conflict, it returns the current table.
+// precheck reloads the table and calls Prechecker.Precheck, if the request's Change implements it. It must finish by
+// the deadline. If the error wraps ErrConflict, precheck also returns the reloaded table, on which the caller rebases.
+// Otherwise the table is nil.
 func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.Table, error) {
 	checker, ok := t.request.change.(Prechecker)
 	if !ok {
@@ -115,8 +125,8 @@ func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.
 	return current, err
 }
 
-// reloadDuringHold returns a version of the table that only a writer without the claim can have changed
-// since the base was loaded, or ErrYielded.
+// reloadDuringHold reloads the table, and returns ErrYielded if the round no longer has the claim afterward. Any
+// difference between the returned table and t.base therefore comes from a writer that does not use the claim.
 func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error) {
 	current, err := t.committer.Reload(ctx)
 	if err := t.round.hold.checkExclusive(); err != nil {
@@ -128,11 +138,13 @@ func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error
 // maxVerificationAge is how long a verification of the claim remains valid for sending a request.
 const maxVerificationAge = time.Second
 
-// verifyClaim verifies the claim and waits until every file that the request references is stored. It
-// returns the deadline for the response.
+// verifyClaim verifies that the claim is still held, and waits until every file that the request references is
+// uploaded. It returns the deadline for the catalog's response. It also fails if the files are old enough for orphan
+// removal.
 func (t *transaction) verifyClaim(ctx context.Context) (time.Time, error) {
 	for r := t.round; ; {
-		// Verification overlaps with the last metadata uploads. If they are slow, it is repeated.
+		// Verification overlaps with the last metadata uploads. If they are slow, it is repeated, because the claim may
+		// have been lost during the uploads.
 		deadline, err := r.hold.verify(ctx)
 		if err != nil {
 			return deadline, fmt.Errorf("verify claim before commit: %w", err)
@@ -148,7 +160,9 @@ func (t *transaction) verifyClaim(ctx context.Context) (time.Time, error) {
 	}
 }
 
-// exchange sends req and determines its outcome. It is the only caller of Catalog.CommitTable.
+// exchange sends req to the catalog and determines its outcome, reloading the table if the response is inconclusive.
+// The error is nil only if the request was applied. The catalog must respond by the deadline, which is that of the
+// claim. exchange is the only caller of Catalog.CommitTable.
 func (t *transaction) exchange(ctx context.Context, req Request, deadline time.Time) (verdict, error) {
 	// The request must finish by the claim's deadline. It ignores cancellation, because abandoning the
 	// response would leave the outcome unknown.
@@ -170,6 +184,7 @@ func (t *transaction) exchange(ctx context.Context, req Request, deadline time.T
 	case catalog.Conflict:
 		return c.resolve(ctx, req, err, true)
 	default:
+		// The request may have been applied, so the round must not delete its files, whatever later reloads show.
 		t.keepsFiles = true
 		if response, ok := errors.AsType[*catalog.CommitError](err); ok && response.Throttled() {
 			return verdict{throttled: response}, response

@@ -14,14 +14,16 @@ type snapshotChange struct {
 	runID, round string // in the snapshot's summary
 }
 
+// Allows permits adding a snapshot, attaching statistics to it, and moving a ref.
 func (snapshotChange) Allows(action string) bool {
 	return action == table.UpdateAddSnapshot || action == table.UpdateSetStatistics || action == table.UpdateSetSnapshotRef
 }
 
 func (snapshotChange) KeptFiles() string { return "the files of this round are kept" }
 
-// IsApplied finds the new snapshot by its ID, or by the run ID and round in its summary. If the snapshot
-// has already expired, it finds a descendant that references a file written by this round.
+// IsApplied reports whether current contains the snapshot that req adds, and returns its ID. It recognizes the snapshot
+// by its ID, or by the run ID and round in its summary. Another writer may already have expired the snapshot. IsApplied
+// then returns the ID of a descendant that references a file written by this round.
 func (c snapshotChange) IsApplied(ctx context.Context, req Request, current *table.Table) (bool, int64, error) {
 	id, err := addedSnapshotID(req.staged.Updates)
 	if err != nil {
@@ -50,8 +52,9 @@ func (c snapshotChange) IsApplied(ctx context.Context, req Request, current *tab
 	return findWrittenFiles(ctx, req, current, detached)
 }
 
-// findWrittenFiles reports whether a detached snapshot references a file written for req, and returns
-// that snapshot's ID.
+// findWrittenFiles detects a commit whose own snapshot has already expired. detached lists the new snapshots of current
+// whose parent is unknown. If one of them references a file that the round of req has written, the commit was applied,
+// and findWrittenFiles returns true and the ID of that snapshot.
 func findWrittenFiles(ctx context.Context, req Request, current *table.Table, detached []table.Snapshot) (bool, int64, error) {
 	reader, err := manifest.NewReader(ctx, current)
 	if err != nil {
@@ -99,8 +102,8 @@ func addedSnapshotID(updates []table.Update) (int64, error) {
 	return 0, nil
 }
 
-// referencesAny reports whether s references a written file, as a manifest or as a manifest entry. It
-// skips the manifests in seen, and adds the manifests that it reads.
+// referencesAny reports whether s references any of the paths in written, as a manifest or as a manifest entry. It does
+// not read the manifests whose paths are in seen, and adds those that it reads to seen.
 func referencesAny(ctx context.Context, reader manifest.Reader, s table.Snapshot, written, seen map[string]bool) (bool, error) {
 	manifests, err := reader.List(s)
 	if err != nil {

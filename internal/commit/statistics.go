@@ -21,16 +21,16 @@ func isUpdateRejected(err error) bool {
 	return IsUnsupportedUpdate(err) || (ok && response.Status == http.StatusForbidden)
 }
 
-// StopInheritingStatistics keeps the step's later snapshots from inheriting the table's statistics,
-// because the catalog rejects that or because they are corrupt.
+// StopInheritingStatistics keeps the step's later commits from attaching the table's existing statistics file to their
+// new snapshots, as they do by default. Call it if the catalog rejects that update, or if the statistics are corrupt.
 func (c *Committer) StopInheritingStatistics() { c.skipStatistics = true }
 
-// withStatistics returns the request's updates. If they add a snapshot, it appends an update that
-// attaches the table's existing statistics to that snapshot.
+// withStatistics returns the request's updates. If they add a snapshot, it appends an update that attaches the table's
+// existing statistics file to that snapshot.
 //
-// Spark only uses the statistics of the snapshot that it scans. Trino uses those of the nearest
-// ancestor, but only until that ancestor expires. Partition statistics count files, so they are not
-// inherited.
+// Queries would otherwise lose the statistics. Spark only uses the statistics of the snapshot that it scans. Trino uses
+// those of the nearest ancestor, but only until that ancestor expires. Partition statistics count files, so they are
+// not inherited.
 func (c *Committer) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
 	add := slices.IndexFunc(req.staged.Updates, func(u table.Update) bool { return u.Action() == table.UpdateAddSnapshot })
 	meta := req.base.Metadata()
@@ -49,6 +49,8 @@ func (c *Committer) withStatistics(ctx context.Context, req Request) ([]table.Up
 		return req.staged.Updates, nil
 	}
 
+	// If the statistics are already out of date, record that in the new snapshot's summary, so that attaching them does
+	// not make them look current.
 	var added struct {
 		Snapshot *table.Snapshot `json:"snapshot"`
 	}

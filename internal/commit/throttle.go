@@ -9,12 +9,12 @@ import (
 	"compactor/internal/outcome"
 )
 
-// awaitThrottling backs off after a throttled request. It returns nil if the request turns out to be
-// applied, or if another attempt may follow.
+// awaitThrottling backs off after the catalog has throttled the commit request req, and then reloads the table. It
+// returns nil if the request turns out to be applied, in which case t.applied is set, or if another attempt may follow.
 //
-// A gateway may throttle a request that it has already forwarded, or deliver it late. The request
-// therefore stays in doubt, and a retry follows only after a reload shows that it was not applied. Both
-// assert the same head, so they cannot both apply.
+// A gateway may throttle a request that it has already forwarded, or deliver the request late. The outcome therefore
+// stays unknown, and a retry follows only after a reload shows that the request was not applied. The request and its
+// retry assert the same head, so they cannot both apply.
 func (t *transaction) awaitThrottling(ctx context.Context, req Request, response *catalog.CommitError) error {
 	r, c := t.round, t.committer
 	for {
@@ -38,7 +38,9 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 	}
 }
 
-// settle reloads the table to look for the request in doubt. Like resolve, it reads even after ctx is canceled.
+// settle reloads the table once, to find out whether a throttled request was applied. If so, it sets t.applied.
+// Otherwise the reloaded table becomes the base of the next attempt. It ignores the cancellation of ctx, because the
+// outcome matters even to a step that is stopping.
 func (t *transaction) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.committer.cfg.ResolveTimeout)
 	defer cancel()
@@ -57,7 +59,9 @@ func (t *transaction) settle(ctx context.Context) error {
 	return nil
 }
 
-// resolveThrottled determines the outcome of a throttled request that cannot be retried.
+// resolveThrottled determines the outcome of a throttled request after the reload that must precede a retry has failed.
+// It keeps reloading for up to Config.ResolveTimeout. It returns nil if the request was applied, in which case
+// t.applied is set, or if the request can no longer apply, so that another attempt is safe.
 func (t *transaction) resolveThrottled(ctx context.Context, req Request, response error) error {
 	v, err := t.committer.resolve(ctx, req, response, false)
 	switch {

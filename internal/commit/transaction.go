@@ -14,35 +14,43 @@ import (
 	"compactor/internal/result"
 )
 
-// transaction commits one result of Work.Prepare, with as many requests as that takes.
+// transaction is the state of a round's commit across its attempts. It commits one result of Work.Prepare, and sends as
+// many requests as conflicts, throttling and yields make necessary. It also tracks which of the round's files are safe
+// to delete afterward.
 type transaction struct {
 	round     *Round
 	committer *Committer
 	work      Prepared
-	// preparedIn is the number of the hold during which Work.Prepare was called, or 0 without the claim.
+	// preparedIn is the value of Round.holds when Work.Prepare was called, which is 0 if the claim was not held. If the
+	// two values differ later, the claim has not protected the work's files throughout.
 	preparedIn int
 
-	base     *table.Table // loaded during the current hold; nil if it must be loaded again
-	loadedAt time.Time
+	base     *table.Table // the version to commit on, loaded during the current hold; nil if it must be loaded again
+	loadedAt time.Time    // start of the reported commit window: when base was loaded or, if later, the work was done
 	validOn  *table.Table // the version that the work was prepared or last rebased on; nil if unknown
 
-	request     *Request // staged on validOn, or nil
-	stagedFrom  int      // how many files were written before it
-	superseded  []string // files written for earlier requests
-	conflicted  bool     // a request has met a concurrent commit
-	isConfirmed bool     // storage was checked during the current hold, after the work was prepared
+	request     *Request // the latest request, which was staged on validOn; nil before the first
+	stagedFrom  int      // how many files the round had written before it staged that request
+	superseded  []string // files that were written for earlier requests
+	conflicted  bool     // a concurrent commit has made a request fail
+	isConfirmed bool     // ownership and files were checked during the current hold, after the work was prepared
 
-	sampled    map[string]bool // files that took too long to confirm, by path; see confirmStorage
-	sampleSize int
+	sampled    map[string]bool // files whose check was slow, so that later holds check a sample; see confirmStorage
+	sampleSize int             // how many of those files a hold checks at most
 
-	// inDoubt is a request that the catalog has applied or could still apply. It keeps all files.
+	// inDoubt is a request whose outcome is unknown: the catalog may have applied it, or could still apply it. Such a
+	// request keeps the round from deleting the files that it may reference.
 	inDoubt *Request
-	// keepsFiles is true once a request may have applied despite its response. Reloads then decide
-	// whether another request follows, but never that a file can be deleted.
+	// keepsFiles forbids deleting any of the round's files. It is set once a request may have been applied although its
+	// response was not a success. Reloads then still decide whether another request follows, but are not trusted to
+	// show that a file is unused.
 	keepsFiles bool
 	applied    *verdict // nil until the work is known to be committed
 }
 
+// prepareAndCommit calls prepare once, and then attempts to commit its result until that succeeds, fails for good, or
+// runs out of retries. It returns nil without a commit if prepare returns no work. scope determines whether the claim
+// is acquired before or after prepare. The caller releases the claim.
 func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) (err error) {
 	r := t.round
 	if scope == ClaimWork {
@@ -53,12 +61,15 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 		t.validOn = t.base
 	}
 
+	// Write the files. The round may yield during this stage, which does not interrupt the work. Round(0) makes the age
+	// of the files follow the wall clock.
 	r.writtenAt = time.Now().Round(0)
 	t.preparedIn = r.holds
 	if t.work, err = prepare(ctx, r); err != nil || t.work == nil {
 		return err
 	}
 
+	// Commit. An attempt handles conflicts and throttling itself, which leaves yields to this loop.
 	t.loadedAt = time.Now()
 	for t.applied == nil {
 		switch err := t.attempt(ctx); {
@@ -66,6 +77,10 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 			if err := t.committer.checkLag(ctx, err); err != nil {
 				return err
 			}
+
+			// If the hold was too short to stage and send the request, double the next. For example, with a MaxHold of
+			// 1s, busy writers and 3s of staging, a hold of 2s fails and the next, of 4s, succeeds. r.hold is nil if
+			// the round gave way on purpose, in yieldToStaleWriters.
 			if ranOutOfTime := r.hold != nil; ranOutOfTime {
 				r.commitHold = min(2*r.commitHold, maxCommitHold)
 			}
@@ -83,8 +98,12 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 	return nil
 }
 
-// attempt sends at most one request. It returns nil if the work is committed or another attempt may follow.
+// attempt makes one attempt to commit the prepared work, and sends at most one request. It returns nil if the work is
+// committed, in which case t.applied is set, or if another attempt should follow. After ErrYielded, nothing was sent,
+// and the caller may try again too. Any other error ends the round.
 func (t *transaction) attempt(ctx context.Context) error {
+	// Get the claim, and a request that is based on a table loaded under that claim. The load may show that an earlier
+	// request was applied after all, and the work must then not be committed twice.
 	if err := t.loadUnderClaim(ctx); err != nil || t.applied != nil {
 		return err
 	}
@@ -104,6 +123,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 	r.Result.Attempts++
 	r.Result.CommitWindow = result.Seconds(time.Since(t.loadedAt))
 
+	// Record the outcome. A request that is not known to have failed keeps cleanUp from deleting its files.
 	if err == nil {
 		t.applied = &v
 		return nil
@@ -112,6 +132,7 @@ func (t *transaction) attempt(ctx context.Context) error {
 		t.inDoubt = &req
 	}
 
+	// Three failures allow a retry: throttling, a concurrent commit, and a rejection of the inherited statistics.
 	switch {
 	case v.throttled != nil:
 		t.isConfirmed = false // Storage can change during the backoff, even if the claim is kept.
@@ -126,15 +147,16 @@ func (t *transaction) attempt(ctx context.Context) error {
 	return err
 }
 
-// loadUnderClaim ensures that the claim is held, and that base was loaded during this hold. No writer that
-// uses the claim can then move the branch before a request that is sent during the same hold.
+// loadUnderClaim acquires the claim unless the round still holds it, and reloads t.base unless that table was loaded
+// during the current hold. No writer that uses the claim can then move the branch before a request that is sent during
+// the same hold. If the reload shows that an earlier request was applied, t.applied is set instead.
 func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	r, c := t.round, t.committer
 	if !r.holdsClaim() {
 		t.base = nil
 		t.isConfirmed = false
 
-		// Uploads that outlasted the previous hold must not use up the next, or look like deleted files.
+		// Finish pending uploads first. They would otherwise use up the new hold, or look like deleted files.
 		if err := r.Files.Flush(); err != nil {
 			return err
 		}
@@ -150,6 +172,8 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// The step began with a table that was loaded without the claim. Report the snapshot that it really starts from.
 	if r.Number == 1 && r.holds == 1 && t.request == nil {
 		c.Result.SnapshotBefore = history.Head(current)
 		c.Result.SnapshotAfter = history.Head(current)
@@ -157,7 +181,9 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	return t.advance(ctx, current)
 }
 
-// advance makes current the base, and settles the request in doubt if current shows its outcome.
+// advance makes current, a table that was just reloaded, the base of the next request. If the outcome of an earlier
+// request is unknown, advance first looks for that request's change in current. If the change is there, it sets
+// t.applied and leaves the base unchanged. The error wraps ErrAmbiguous if that search fails.
 func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 	if req := t.inDoubt; req != nil {
 		applied, id, err := req.change.IsApplied(ctx, *req, current)
@@ -168,8 +194,8 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 			t.applied = &verdict{snapshotID: id}
 			return nil
 		case history.HeadString(current) != history.HeadString(req.base):
-			// Every request asserts the branch's head. Once that has moved, no request sent so far can
-			// apply. Until then one still could, but the assertion keeps it and a retry from both applying.
+			// Every request asserts the branch's head. Once the head has moved, no request sent so far can apply.
+			// Until then an earlier request still could, but the assertion keeps it and a retry from both applying.
 			t.inDoubt = nil
 		}
 	}
@@ -180,9 +206,12 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 	return nil
 }
 
-// stage ensures that request is staged on base.
+// stage builds t.request, the request that commits the work on t.base. It first checks that the table may still be
+// changed and that the work's files still exist. It rebases the work if the table has changed since the work was
+// prepared or last rebased. If the table is unchanged, it keeps an existing request.
 func (t *transaction) stage(ctx context.Context) error {
-	// A writer that bypasses the catalog causes no conflict, and may have committed during the work.
+	// Check ownership and files once per hold. A writer that bypasses the catalog causes no conflict, and may have
+	// committed during the work.
 	if !t.isConfirmed {
 		if err := t.committer.Ownership.CheckCommit(ctx, t.base); err != nil {
 			return err
@@ -198,6 +227,7 @@ func (t *transaction) stage(ctx context.Context) error {
 		return nil
 	}
 
+	// A write-audit-publish job may have started since the step began.
 	if err := t.committer.checkPublished(t.base); err != nil {
 		return err
 	}
@@ -209,6 +239,7 @@ func (t *transaction) stage(ctx context.Context) error {
 	}
 	t.stagedFrom = len(created)
 
+	// Rebase before staging. Otherwise the commit could undo a concurrent one, for example by restoring deleted rows.
 	if !isValid {
 		if err := t.work.Rebase(ctx, t.base); err != nil {
 			return err
@@ -223,14 +254,17 @@ func (t *transaction) stage(ctx context.Context) error {
 	return nil
 }
 
-// isSameVersion reports whether two loads of a table returned the same metadata. A catalog need not
-// name the metadata file.
+// isSameVersion reports whether two loads of a table are known to have returned the same metadata. If the catalog does
+// not name the metadata file, two separate loads count as different.
 func isSameVersion(a, b *table.Table) bool {
 	return a == b || (a.MetadataLocation() != "" && a.MetadataLocation() == b.MetadataLocation() &&
 		history.HeadString(a) == history.HeadString(b))
 }
 
-// awaitConflictRetry returns conflict unless another attempt may follow. current shows the concurrent commit.
+// awaitConflictRetry prepares the next attempt after a request has failed with the error conflict. current is the
+// reloaded table, which contains the concurrent commit. awaitConflictRetry reports that commit and backs off. It
+// returns nil if another attempt may follow, or if an earlier request turns out to be applied. It returns conflict if
+// no retries are left or ctx has ended.
 func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Table, conflict error) error {
 	t.recordConcurrentCommits(t.base, current)
 	t.conflicted = true
@@ -243,7 +277,7 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 		return conflict
 	}
 
-	// After a backoff, the version that resolved the conflict is likely stale.
+	// The next attempt must rebase. After a backoff it must also reload, because current is then likely outdated.
 	t.validOn = nil
 	if t.committer.retries.attempts > immediateRetries {
 		t.base = nil
@@ -251,7 +285,8 @@ func (t *transaction) awaitConflictRetry(ctx context.Context, current *table.Tab
 	return nil
 }
 
-// recordConcurrentCommits reports and logs the snapshots that are in current but not in before.
+// recordConcurrentCommits logs the snapshots that are in current but not in before, and adds them to the step's result.
+// Both tables were loaded under the claim, so those snapshots come from writers that do not use it.
 func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 	c := t.committer
 	for _, snap := range current.Metadata().Snapshots() {
@@ -266,7 +301,12 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 	}
 }
 
-// cleanUp deletes the files that no commit can reference, and reports the others as kept.
+// cleanUp deletes the files that the round has written but not committed: all of them if nothing was committed, and
+// otherwise those that Prepared.Unused returns. If a request with an uncertain outcome could reference them, or if
+// deleting fails, it reports them as kept and leaves them to orphan removal.
+//
+// After a commit for which this process wrote the metadata file, it also deletes old metadata files, if the table sets
+// write.metadata.delete-after-commit.enabled.
 func (t *transaction) cleanUp(ctx context.Context) {
 	c, files := t.committer, t.round.Files
 	defer files.Close()
@@ -285,6 +325,7 @@ func (t *transaction) cleanUp(ctx context.Context) {
 		}
 	}
 
+	// Any doubt keeps the files. An orphan only costs storage, but deleting a committed file would break the table.
 	isCertain = isCertain && !t.keepsFiles
 	if isCertain && len(unused) > 0 {
 		err := gc.DeleteUncommitted(ctx, c.tbl, unused)

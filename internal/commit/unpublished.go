@@ -16,17 +16,19 @@ import (
 	"compactor/internal/outcome"
 )
 
-// maxAwaitedRetention is the longest retention of a branch that counts as the planned end of a wait. Postponing
-// maintenance for longer needs the operator's attention, even though the branch will expire some day.
+// maxAwaitedRetention is the longest retention of an unpublished branch for which maintenance quietly waits until
+// expiration drops the branch. Postponing maintenance for longer needs the operator's attention, even though the branch
+// will expire some day.
 const maxAwaitedRetention = 14 * 24 * time.Hour
 
-// UnpublishedError reports a branch or a staged snapshot that a commit to main would keep from being published.
-// It wraps ErrSkipped.
+// UnpublishedError means that a step must wait, because a commit to main would keep a write-audit-publish job from
+// publishing its branch or staged snapshot. It wraps ErrSkipped.
 type UnpublishedError struct {
 	// EndsByItself is false if only the operator can end the wait. Otherwise, the wait ends within
 	// history.MaxJobDuration plus Retention, unless another audit follows.
 	EndsByItself bool
-	// Retention is how long after its last write expiration drops the branch. It is zero if the wait does not depend on that.
+	// Retention is how long after its last write expiration drops the branch. It is zero if the end of the wait does
+	// not depend on expiration.
 	Retention time.Duration
 
 	reason string
@@ -38,7 +40,8 @@ func (e *UnpublishedError) Error() string { return e.reason + ": " + outcome.Err
 // Unwrap returns ErrSkipped.
 func (e *UnpublishedError) Unwrap() error { return outcome.ErrSkipped }
 
-// checkPublished calls CheckPublished under Config.AwaitsPublishing.
+// checkPublished returns an *UnpublishedError if Config.AwaitsPublishing is set and a commit would make a
+// write-audit-publish job fail. The repair of late deletes is exempt, because no later run could do that work.
 func (c *Committer) checkPublished(tbl *table.Table) error {
 	if !c.cfg.AwaitsPublishing || c.isFollowing {
 		return nil
@@ -46,7 +49,9 @@ func (c *Committer) checkPublished(tbl *table.Table) error {
 	return CheckPublished(tbl)
 }
 
-// CheckPublished returns an *UnpublishedError if tbl presents main, and a commit would make a write-audit-publish job fail.
+// CheckPublished returns an error that wraps an *UnpublishedError if a commit to main would make a write-audit-publish
+// job fail, because the job has a branch or a staged snapshot that is not published yet. It returns nil if tbl is a
+// view of another branch, or has no snapshot.
 func CheckPublished(tbl *table.Table) error {
 	if tbl.CurrentSnapshot() == nil || branchview.Name(tbl) != table.MainBranch {
 		return nil
@@ -68,11 +73,13 @@ func CheckPublished(tbl *table.Table) error {
 	return outcome.WithLimitation(outcome.LimitationUnpublishedBranch, longest)
 }
 
-// unpublishedBranches describes the branches to which main may be fast-forwarded, which any commit to main would prevent.
+// unpublishedBranches returns an error for each branch that a job may still publish by fast-forwarding main. Any commit
+// to main would prevent that. There are two kinds:
 //
-// The wait for a branch that is ahead of main counts from its first write, so neither an abandoned nor a permanent branch stops
-// maintenance. The wait for a branch that is level with main lasts until the branch is dropped: Spark keeps writing to its
-// spark.wap.branch, however rarely, and could never publish again.
+//   - A branch with writes that main lacks. The wait ends history.MaxJobDuration after the first of those writes, so
+//     neither an abandoned nor a permanent branch stops maintenance.
+//   - A branch without such writes, if the table sets write.wap.enabled. The wait lasts until the branch is dropped:
+//     Spark keeps writing to its spark.wap.branch, however rarely, and could never publish again.
 func unpublishedBranches(meta table.Metadata) (waits []*UnpublishedError) {
 	const advice = "if your jobs reuse the branch without replacing it, set the table property compactor.branch=%[1]s to compact it instead"
 	usesWAP := property.Bool(meta.Properties(), property.WAPEnabledKey, false)
@@ -87,6 +94,7 @@ func unpublishedBranches(meta table.Metadata) (waits []*UnpublishedError) {
 			continue
 		}
 
+		// Only the commits of other writers count as writes, not those of compactor.
 		w := &UnpublishedError{}
 		if usesWAP {
 			w.Retention = awaitedRetention(meta, ref)
@@ -108,8 +116,9 @@ func unpublishedBranches(meta table.Metadata) (waits []*UnpublishedError) {
 	return waits
 }
 
-// awaitedRetention returns the age at which expiration drops a branch, as set by CREATE BRANCH ... RETAIN 7 DAYS or by the
-// table's history.expire.max-ref-age-ms. It returns zero if there is no such age, or if it exceeds maxAwaitedRetention.
+// awaitedRetention returns the age at which expiration drops a branch, as set by CREATE BRANCH ... RETAIN 7 DAYS or by
+// the table's history.expire.max-ref-age-ms. It returns zero if there is no such age, or if the age exceeds
+// maxAwaitedRetention and is too long to wait for.
 func awaitedRetention(meta table.Metadata, ref table.SnapshotRef) time.Duration {
 	tableDefault, _ := gc.MaxRefAge(meta.Properties()) // An invalid value gives zero. Expiration reports it.
 	ageMs := *cmp.Or(ref.MaxRefAgeMs, &tableDefault)
@@ -119,11 +128,11 @@ func awaitedRetention(meta table.Metadata, ref table.SnapshotRef) time.Duration 
 	return time.Duration(ageMs) * time.Millisecond
 }
 
-// unpublishedSnapshot describes a snapshot that was staged with spark.wap.id, and that a compaction would keep from being
-// cherry-picked. It returns "" if there is none.
+// unpublishedSnapshot returns the reason to wait for a snapshot that was staged with spark.wap.id, and that a
+// compaction would keep from being cherry-picked. It returns "" if there is no such snapshot.
 //
-// Iceberg Java's CherryPickOperation applies an append to any head, and a dynamic overwrite to any head that has left its
-// partitions unchanged. Every other snapshot must be a child of the head.
+// Iceberg Java's CherryPickOperation applies an append to any head, and a dynamic overwrite to any head that has left
+// its partitions unchanged. Every other snapshot must be a child of the head.
 func unpublishedSnapshot(meta table.Metadata) string {
 	head := meta.CurrentSnapshot()
 	isInMain := map[int64]bool{}
@@ -151,7 +160,8 @@ func unpublishedSnapshot(meta table.Metadata) string {
 	return ""
 }
 
-// publishDeadline returns the time from which an unpublished write counts as abandoned.
+// publishDeadline returns the time at which an unpublished snapshot counts as abandoned, and no longer postpones
+// maintenance.
 func publishDeadline(write *table.Snapshot) time.Time {
 	return time.UnixMilli(write.TimestampMs).Add(history.MaxJobDuration).UTC()
 }

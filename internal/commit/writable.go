@@ -10,8 +10,8 @@ import (
 	"compactor/internal/tablename"
 )
 
-// CheckCommittable returns ErrSkipped if the catalog cannot commit to tbl, so that no work is wasted.
-// A catalog without atomic commits is a failure instead.
+// CheckCommittable returns ErrSkipped if the catalog cannot commit to tbl. Steps call it before they start, so that no
+// work is wasted. If the catalog cannot guarantee atomic commits, the error is a failure rather than ErrSkipped.
 func (c *Committer) CheckCommittable(ctx context.Context, tbl *table.Table) error {
 	if err := c.cfg.Catalog.CanCommit(tbl); err != nil {
 		return fmt.Errorf("no commit to %s can succeed: %w: %w", tablename.Of(tbl), err, outcome.ErrSkipped)
@@ -22,8 +22,12 @@ func (c *Committer) CheckCommittable(ctx context.Context, tbl *table.Table) erro
 	return nil
 }
 
-// CheckWritable returns ErrSkipped if the catalog cannot commit to tbl, if new files would be written
-// with the wrong field IDs, if the table is not this catalog entry's to change, or under Config.AwaitsPublishing.
+// CheckWritable checks whether a step may write files and commit them to tbl. It returns ErrSkipped in these cases:
+//
+//   - The catalog cannot commit to tbl; see CheckCommittable.
+//   - Config.AwaitsPublishing is set, and a commit would make a write-audit-publish job fail.
+//   - The catalog's server returns the wrong field IDs, with which new files would be written.
+//   - Something other than this catalog entry controls the table.
 func (c *Committer) CheckWritable(ctx context.Context, tbl *table.Table) error {
 	if err := c.CheckCommittable(ctx, tbl); err != nil {
 		return err
