@@ -16,19 +16,21 @@ import (
 	"compactor/internal/version"
 )
 
-// Budget is the resources of a run. Runner.NewRun gives the first four fields their defaults if they are zero.
-// In the other limits, zero means no limit.
+// Budget limits the resources of a run: memory, concurrency, temporary space, deletes, requests and time. Runner.NewRun
+// replaces a zero Memory, ParallelTables, ParallelGroups or Now with its default. For the other limits, zero means no
+// limit.
 type Budget struct {
-	Memory         int64 // in bytes; per table after Divide
-	ParallelTables int
-	ParallelGroups int // concurrent file groups per table
-	Now            func() time.Time
+	Memory         int64            // in bytes; for the whole run before Divide, and for each table afterward
+	ParallelTables int              // concurrent tables
+	ParallelGroups int              // concurrent file groups per table
+	Now            func() time.Time // the clock, which tests replace
 
 	TempDir    string         // empty means os.TempDir()
-	TempSize   int64          // of its volume in bytes, if the file system reports more
-	TempSpace  *rowsort.Space // set by Runner.NewRun
-	MaxDeletes int
-	// The store enforces these two limits. Compactions only size their rounds by them.
+	TempSize   int64          // size of the volume of TempDir in bytes, for a file system that reports more
+	TempSpace  *rowsort.Space // temporary space that the sorts of the run share; set by Runner.NewRun
+	MaxDeletes int            // files that the run may delete, across all tables
+	// RequestsPerSecond and BytesPerSecond limit the traffic to the object store. Package store enforces them.
+	// Compactions only use them to size their rounds.
 	RequestsPerSecond int
 	BytesPerSecond    int64
 
@@ -52,7 +54,8 @@ func (b *Budget) start() {
 	}
 }
 
-// ErrMaxDuration stops work that the next run can continue.
+// ErrMaxDuration means that work has stopped because the run's time is up. The work is deferred to the next run, which
+// is not a failure.
 var ErrMaxDuration = errors.New("--max-duration was reached")
 
 // CheckDeadline returns ErrMaxDuration once the deadline has passed.
@@ -66,7 +69,7 @@ func (b *Budget) CheckDeadline() error {
 // HasDeadline reports whether the run's duration is limited.
 func (b *Budget) HasDeadline() bool { return !b.Deadline.IsZero() }
 
-// TimeLeft returns the time until the deadline, which the budget must have.
+// TimeLeft returns the time until the run's deadline, which is negative afterward. Call it only if HasDeadline is true.
 func (b *Budget) TimeLeft() time.Duration { return b.Deadline.Sub(b.Now()) }
 
 // Fixed memory costs and minimums, in bytes.
@@ -85,7 +88,8 @@ const (
 	requestMemory = 8 << 20
 )
 
-// CatalogOptions returns the options for a catalog and its object stores that the command and the Go API share.
+// CatalogOptions returns the options with which to open the catalog that settings describe, including the budget's
+// limits for its object stores. Both the command and the Go API use it. The catalog must already exist.
 func (b *Budget) CatalogOptions(settings catalog.Settings) catalog.Options {
 	settings.MustExist = true
 	return catalog.Options{
@@ -101,25 +105,34 @@ func (b *Budget) CatalogOptions(settings catalog.Settings) catalog.Options {
 	}
 }
 
-// MaxRequests returns how many object store requests the memory permits at a time.
+// MaxRequests returns how many object store requests may be in flight at a time: one per 8 MiB of the memory budget, up
+// to parallel.Requests.
 func (b *Budget) MaxRequests() int {
 	return int(min(parallel.Requests, cmp.Or(b.Memory, defaultMemory())/requestMemory))
 }
 
-// ReservedMemory returns the part of the budget that is unavailable to the rewriter.
+// ReservedMemory returns how many bytes of a table's memory budget are unavailable for rewriting rows, if parallel file
+// groups are rewritten concurrently. It covers the process itself, and each group's upload and read-ahead buffers.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
 
-// ShareUploads returns a context in which the file groups of one table share the upload buffers of ReservedMemory.
+// ShareUploads returns a context in which the concurrent file groups of one table share their upload buffers, so that
+// one upload can use the memory that the others leave unused. ReservedMemory accounts for those buffers.
 func (b *Budget) ShareUploads(ctx context.Context) context.Context {
 	return store.WithSharedUploads(ctx, b.ParallelGroups)
 }
 
-// totalFor returns the budget from which Divide gives perTable bytes to each concurrent table.
+// totalFor returns the memory that the whole run needs so that each concurrent table gets perTable bytes. It is the
+// inverse of Divide, for messages that suggest a value of --memory.
 func (b *Budget) totalFor(perTable int64) int64 {
 	return (perTable-BaseMemory)*int64(b.ParallelTables) + BaseMemory
 }
 
-// Divide divides memory evenly among concurrent tables, counting BaseMemory only once.
+// Divide turns the budget of a run over the given number of tables into the budget of each table. It divides Memory
+// evenly among the concurrent tables, and lowers ParallelTables and ParallelGroups to what the memory permits. Call it
+// once per run. The process needs BaseMemory only once, but each table's budget includes it.
+//
+// For example, 4,096 MiB for four concurrent tables leave 4,032 MiB after BaseMemory. Each table gets 1,008 + 64 =
+// 1,072 MiB, which permits four concurrent file groups of 256 MiB.
 func (b *Budget) Divide(tables int, log zerolog.Logger) {
 	available := b.Memory - BaseMemory
 	concurrent := max(1, min(b.ParallelTables, tables, int(available/tableMemory)))

@@ -6,7 +6,9 @@ import (
 	"compactor/internal/report"
 )
 
-// soleCause returns the value of result.Table.Cause for the errors of a table.
+// soleCause returns the cause that all errors of a table share, as a key of report.CauseOf. The report uses it to group
+// tables that failed for the same reason, such as a wrong secret. It ignores nil errors, and returns "" if there is no
+// error, or if the causes differ or are unknown.
 func soleCause(errs []error) string {
 	var causes []string
 	for _, err := range errs {
@@ -21,7 +23,9 @@ func soleCause(errs []error) string {
 	return causes[0]
 }
 
-// recordCause remembers the cause of a failure, and reports whether it is new in this run.
+// recordCause remembers the cause of a step's failure, and reports whether the run sees that cause for the first time.
+// The caller logs only new causes, so that one wrong secret is not logged for every table. An unknown cause always
+// counts as new.
 func (r *Runner) recordCause(err error) (isNew bool) {
 	cause := report.CauseOf(err)
 	if cause == "" {

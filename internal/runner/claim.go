@@ -17,10 +17,13 @@ import (
 	"compactor/pkg/claim/bakery"
 )
 
-// lateClaimTimeout is how long a step that starts after the deadline waits for the claim. It lets a writer finish its commit.
+// lateClaimTimeout is how long a step still waits for the claim when the run's deadline is near or has passed. It is
+// long enough for another writer to finish a commit.
 const lateClaimTimeout = 2 * time.Second
 
-// Acquire implements commit.Claimer. The deadline of the run shortens the wait, unless the round has already done its work.
+// Acquire implements commit.Claimer: it waits for the table's claim on behalf of a round. The deadline of the run
+// shortens the wait, unless req.Finishing or t.IgnoreDeadline is set. After a timeout, the error wraps ErrClaimHeld, or
+// ErrMaxDuration if the deadline left too little time to wait.
 func (t Target) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
 	timeout, isShort := t.claimTimeout(t.IgnoreDeadline || req.Finishing)
 	held, err := t.Runner.acquire(ctx, t.Runner.ClaimKey(req.Table, req.UUID), t.Task, claim.AcquireOptions{Timeout: timeout, KeepRecent: req.KeepRecent}, isShort)
@@ -35,8 +38,9 @@ func (r *Runner) Acquire(ctx context.Context, key claim.Key) (HeldClaim, error) 
 	return r.acquire(ctx, key, nil, claim.AcquireOptions{Timeout: time.Duration(r.Config.Claim.Timeout)}, false)
 }
 
-// acquire waits for a table's claim. On timeout it returns outcome.ErrClaimHeld, or ErrMaxDuration
-// if --max-duration cut the wait short.
+// acquire waits for a table's claim, and shows the current holder in the log and in task, which may be nil. After a
+// timeout, the error wraps outcome.ErrClaimHeld. If isShort is true, --max-duration has cut the wait short, and the
+// error wraps ErrMaxDuration instead, so that the work is deferred rather than failed.
 func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task, opts claim.AcquireOptions, isShort bool) (HeldClaim, error) {
 	log := r.Log.With().Str("claim_key", key.String()).Logger()
 
@@ -76,12 +80,14 @@ func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task
 	return HeldClaim{held}, err
 }
 
-// ClaimKey returns a table's claim key. If there is a catalog, ident must use its spelling. Otherwise uuid is empty.
+// ClaimKey returns the key of a table's claim. ident must be spelled as the catalog spells it, so that all writers use
+// the same key. A command that has no catalog passes the name as typed and an empty uuid.
 func (r *Runner) ClaimKey(ident table.Identifier, uuid string) claim.Key {
 	return claim.Key{Realm: r.Config.Claim.Realm, Namespace: ident[:len(ident)-1], Table: ident[len(ident)-1], UUID: uuid}
 }
 
-// HeldClaim translates claim.ErrLost to outcome.ErrClaimLost.
+// HeldClaim adapts an acquired claim to commit.Claim. Its Verify reports a lost claim as outcome.ErrClaimLost, which
+// package claim does not know.
 type HeldClaim struct{ *claim.Claim }
 
 // Verify implements commit.Claim.
@@ -96,8 +102,20 @@ func (h HeldClaim) Verify(ctx context.Context) (time.Time, error) {
 	return deadline, nil
 }
 
-// claimTimeout returns how long to wait for a claim. A table counts as locked after a quarter of --max-duration, so other
-// tables need not wait longer. isShort means that too little time is left to tell.
+// claimTimeout returns how long a round waits for the claim. Without --max-duration, that is claim.timeout. With
+// --max-duration, a table counts as locked after a quarter of that duration, or after claim.timeout if that is less.
+// The wait ends at that point if other tables are queued. It also ends at the run's deadline, unless ignoreDeadline is
+// true.
+//
+// isShort is true if the deadline comes before the table would count as locked. A timeout then defers the work instead
+// of failing it.
+//
+// For example, with a claim.timeout of 10m and a --max-duration of 8m, a table counts as locked after 2m:
+//
+//	Time left  Other tables queued  timeout  isShort
+//	7m         yes                  2m       false
+//	7m         no                   7m       false
+//	1m         either               1m       true
 func (t Target) claimTimeout(ignoreDeadline bool) (timeout time.Duration, isShort bool) {
 	budget := t.Runner.Budget
 	timeout = time.Duration(t.Runner.Config.Claim.Timeout)
@@ -117,7 +135,9 @@ func (t Target) claimTimeout(ignoreDeadline bool) (timeout time.Duration, isShor
 	return max(time.Millisecond, timeout), isShort
 }
 
-// ClassifyClaimError adds a class to an error of package claim, which is independent of package outcome.
+// ClassifyClaimError wraps an error of package claim in the matching error of package outcome, which determines the
+// exit code: ErrClaimLost, ErrClaimHeld, or ErrUsage for a wrong setup. Package claim cannot do that, because it is
+// independent of outcome. Any other error, including nil, is returned unchanged.
 func ClassifyClaimError(err error) error {
 	_, isSetup := errors.AsType[*claim.SetupError](err)
 	_, isCheck := errors.AsType[*bakery.CheckError](err)

@@ -10,8 +10,9 @@ import (
 	"compactor/pkg/claim"
 )
 
-// FindReadOnlyTables disables the tables that ColdFront has adopted read-only, for the rest of the run. A run
-// without a claim backend, such as a dry run, must work without PostgreSQL, so it only tries.
+// FindReadOnlyTables asks PostgreSQL which tables ColdFront has adopted read-only, and disables them for the rest of
+// the run. A run without a claim backend, such as a dry run, must work without PostgreSQL. Such a run opens a
+// connection of its own, and ignores a failure to connect.
 func (r *Runner) FindReadOnlyTables(ctx context.Context) (err error) {
 	claimer := r.Claimer
 	if hasBackend := claimer != nil && claimer.Mode() != claim.ModeNone; !hasBackend && r.Config.MayUseColdFront() {
@@ -29,7 +30,9 @@ func (r *Runner) FindReadOnlyTables(ctx context.Context) (err error) {
 	return nil
 }
 
-// tableDisabled reports whether and why a table is not maintained. props is nil until the table is loaded.
+// tableDisabled reports whether a table is excluded from maintenance, by its policy or because ColdFront has adopted it
+// read-only. If so, the code tells which. props has the table's properties, or is nil for a check before the table is
+// loaded.
 func (r *Runner) tableDisabled(ident table.Identifier, props map[string]string) (_ result.Code, disabled bool) {
 	name := policyName(ident)
 	if r.readOnly.Contains(r.ClaimKey(ident, "")) && !r.Config.EnabledByEntry(name) {

@@ -24,15 +24,19 @@ import (
 	"compactor/internal/version"
 )
 
-// A table's hint tells a scheduled run what earlier runs have examined. It is untrusted and optional: it can only
-// let runs skip work, for at most maxHintAge, or report a wait early. docs/adr/0035-a-hint-postpones-work.md has the design.
+// A table's hint tells a scheduled run what earlier runs have examined. The hint is optional and untrusted. At worst, a
+// wrong hint lets runs skip work for maxHintAge, changes the order of the tables, or makes postponed work fail early.
+// docs/adr/0035-a-hint-postpones-work.md has the design.
 
 const (
-	// maxHintAge is less than a day, so that every run of a nightly job does all of its work.
+	// maxHintAge is how long the hint may let runs skip a step. It is less than a day, so that every run of a nightly
+	// job does all of its work.
 	maxHintAge = 20 * time.Hour
-	// maxClockSkew is how far in the future an earlier run may seem to be.
+	// maxClockSkew is how far in the future a time in the hint may be, because the clocks of machines differ. A later
+	// time is ignored.
 	maxClockSkew = 15 * time.Minute
-	// hintTimeout keeps an unresponsive record from delaying the work that it should save.
+	// hintTimeout limits each read or write of the hint, so that a slow store does not delay the work that the hint
+	// should save.
 	hintTimeout = 10 * time.Second
 )
 
@@ -41,57 +45,70 @@ type Recurring interface {
 	Recurrence(t Target) Recurrence
 }
 
-// ColdFinder returns the next value of Target.ColdManifests after its step has finished with rep.
+// ColdFinder is an Operation that can tell which manifests are cold: they have no work left, so later scheduled runs
+// need not read them. FindCold is called after the step has finished all of its work with the result rep. The runner
+// stores the list, which may be nil, in the hint, and returns it from Target.ColdManifests.
 type ColdFinder interface {
 	FindCold(ctx context.Context, t Target, rep result.Step) (*snapshot.Cold, error)
 }
 
-// Recurrence tells when a scheduled run must repeat a step that has left no work. It reads nothing.
+// Recurrence describes when a step that has left no work becomes due again. Until then, the hint lets scheduled runs
+// skip the step. Building or evaluating a Recurrence must not read any file.
 type Recurrence struct {
-	// Settings are the values that the step's plan depends on. They are compared as JSON.
+	// Settings are the values that the step's plan depends on. The step is due as soon as their JSON encoding changes.
 	Settings any
-	// Interval, if positive, is the time between runs of the step. Changes to the table then do not matter.
+	// Interval, if positive, makes the step due that long after it last ran, but after maxHintAge at the latest.
+	// Changes to the table then do not matter. If Interval is zero, any change to the table makes the step due.
 	Interval time.Duration
-	// HasAged, if not nil, reports whether time alone may have created work since the given time.
+	// HasAged, if not nil, reports whether an unchanged table may have new work merely because time has passed since
+	// the step last ran. For example, a snapshot may have become old enough to expire.
 	HasAged func(since time.Time) bool
 }
 
-// hint is the content of records.Hint.
+// hint is the content of a table's _compactor/hint.json. Its unexported fields track the use of that record during one
+// run.
 type hint struct {
-	WrittenAt time.Time           `json:"written_at"`
-	Steps     map[string]stepHint `json:"steps"`
-	Attempt   attempt             `json:"attempt,omitzero"`
-	Waits     map[string]waitHint `json:"waits,omitempty"` // by step
+	WrittenAt time.Time           `json:"written_at"`       // by the writer's clock
+	Steps     map[string]stepHint `json:"steps"`            // by step name
+	Attempt   attempt             `json:"attempt,omitzero"` // determines the table's place in the schedule
+	Waits     map[string]waitHint `json:"waits,omitempty"`  // postponed work, by step name
 
+	// isLoaded is true once a read was attempted, isStored if the record is known to exist, and isDirty if there are
+	// changes to write.
 	isLoaded, isStored, isDirty bool
-	tracksAttempts              bool // the run has several tables
-	hasBegun                    bool // see beginAttempt
+	tracksAttempts              bool // Attempt is kept up to date, because the run has several tables
+	hasBegun                    bool // beginAttempt has already recorded this attempt
 }
 
-// stepHint describes the latest run of a step, which has left no work.
+// stepHint is the hint's entry for one step. It exists only if the latest run of the step has left no work, and lets
+// later runs decide whether they can skip the step.
 type stepHint struct {
-	Settings string    `json:"settings"` // see Target.settingsDigest
-	Since    time.Time `json:"since"`    // when the step last ran without a hint
-	RanAt    time.Time `json:"ran_at"`
+	Settings string    `json:"settings"` // digest of the settings that the step ran with; see Target.settingsDigest
+	Since    time.Time `json:"since"`    // when the step last examined the whole table; maxHintAge counts from here
+	RanAt    time.Time `json:"ran_at"`   // when the step last ran, even if it skipped cold manifests
 
-	Version string       `json:"version,omitempty"` // set if the step found nothing to do; see versionDigest
-	Result  storedResult `json:"result"`
+	Version string       `json:"version,omitempty"` // the table's versionDigest, if the step found nothing to do
+	Result  storedResult `json:"result"`            // reported again by the runs that skip the step
 
-	Cold *snapshot.Cold `json:"cold,omitempty"`
+	Cold *snapshot.Cold `json:"cold,omitempty"` // manifests that later runs need not read; see ColdFinder
 }
 
+// digest returns a short hash, in hexadecimal, of the JSON encoding of values.
 func digest(values ...any) string {
 	sum := sha256.New()
 	_ = json.NewEncoder(sum).Encode(values) //nolint:errchkjson // The values are plain data.
 	return hex.EncodeToString(sum.Sum(nil)[:12])
 }
 
+// settingsDigest returns a hash of the step's settings, the table's identity and the build of compactor. A step's entry
+// in the hint applies only while this hash stays the same.
 func (t Target) settingsDigest(r Recurrence) string {
 	build := version.Get()
 	return digest(build.Version, build.Commit, t.Name, t.Table.Metadata().TableUUID(), t.Policy.AllowExternallyManaged, r.Settings)
 }
 
-// versionDigest identifies a version of a table. The location is not enough, because a REST server may omit or reuse it.
+// versionDigest returns a hash that changes with every commit to the table, by which a later run recognizes an
+// unchanged table. The location of the metadata file is not enough, because a REST server may omit or reuse it.
 func versionDigest(tbl *table.Table) string {
 	meta := tbl.Metadata()
 	snapshots := make(map[int64]int64)
@@ -101,7 +118,8 @@ func versionDigest(tbl *table.Table) string {
 	return digest(tbl.MetadataLocation(), meta.LastUpdatedMillis(), meta.Properties(), maps.Collect(meta.Refs()), snapshots)
 }
 
-// withHintRecord calls use with the table's record.
+// withHintRecord opens the record that stores the table's hint, and calls use to read or write it within hintTimeout.
+// It returns any error, and logs it only at debug level, because the hint is optional.
 func (t Target) withHintRecord(ctx context.Context, use func(context.Context, records.Record) error) error {
 	ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 	defer cancel()
@@ -115,7 +133,9 @@ func (t Target) withHintRecord(ctx context.Context, use func(context.Context, re
 	return err
 }
 
-// loadHint reads the hint on first use. An unusable record leaves it empty.
+// loadHint reads the table's hint into t.hint, unless that has already been done. It drops the entries of steps that
+// are older than maxHintAge or dated in the future. If the record is missing or unusable, the hint lets no step be
+// skipped.
 func (t Target) loadHint(ctx context.Context) {
 	h := t.hint
 	if h.isLoaded {
@@ -137,7 +157,8 @@ func (t Target) loadHint(ctx context.Context) {
 		h.Waits = make(map[string]waitHint)
 	}
 
-	// If the writer's clock and the object store's disagree, the earlier one counts.
+	// If the writer's clock was ahead of the object store's, move its times back by the difference. Otherwise a clock
+	// that is two hours fast would make an entry last 22 hours instead of 20.
 	var lead time.Duration
 	if !modTime.IsZero() {
 		lead = max(0, h.WrittenAt.Sub(modTime).Round(time.Minute))
@@ -152,7 +173,8 @@ func (t Target) loadHint(ctx context.Context) {
 	}
 }
 
-// saveHint writes the hint if it has changed. It creates none in a table that belongs to another system.
+// saveHint writes the table's hint if it has changed, except in a dry run. It does not create a hint in a table that
+// belongs to another system. A failure is only logged.
 func (t Target) saveHint(ctx context.Context) {
 	h := t.hint
 	if h == nil || !h.isDirty || t.Runner.DryRun || ctx.Err() != nil {
@@ -172,7 +194,9 @@ func (t Target) saveHint(ctx context.Context) {
 	h.isStored = err == nil
 }
 
-// recurrence returns the recurrence of a step, if the hint applies to it.
+// recurrence returns the rules by which the hint may let this run skip a step. usesHint is false if the step must run
+// regardless: it is not Recurring, the target has no hint, the command names the step, or a table property that the
+// step depends on is invalid.
 func (t Target) recurrence(op Operation) (_ Recurrence, usesHint bool) {
 	recurring, ok := op.(Recurring)
 	if !ok || t.hint == nil || t.explicit || t.ValidateProperties(op.Traits().Name) != nil {
@@ -181,7 +205,8 @@ func (t Target) recurrence(op Operation) (_ Recurrence, usesHint bool) {
 	return recurring.Recurrence(t), true
 }
 
-// resultFromHint returns the result of a step that need not run, and whether that is the case.
+// resultFromHint reports whether the table's hint lets this run skip a step. If so, it also returns the result to
+// report in place of running the step, which is built from the step's last result.
 func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.Step, canSkip bool) {
 	recurrence, usesHint := t.recurrence(op)
 	if !usesHint {
@@ -190,6 +215,8 @@ func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.St
 	t.loadHint(ctx)
 	last := t.hint.Steps[op.Traits().Name]
 
+	// Other settings, or a missing entry, always make the step due. Otherwise a step with an interval is skipped until
+	// the interval has passed, and any other step while the table is unchanged.
 	switch {
 	case last.Settings != t.settingsDigest(recurrence):
 		delete(t.hint.Steps, op.Traits().Name)
@@ -217,7 +244,8 @@ func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.St
 	return rep, true
 }
 
-// ColdManifests returns the manifests that a scheduled step may skip, or nil.
+// ColdManifests returns the manifests in which an earlier compaction has left no work, according to the hint. A
+// scheduled step need not read them. It returns nil if none are known, or if the command names the step.
 func (t Target) ColdManifests() *snapshot.Cold {
 	if t.hint == nil || t.explicit {
 		return nil
@@ -225,7 +253,8 @@ func (t Target) ColdManifests() *snapshot.Cold {
 	return t.hint.Steps[result.StepCompact].Cold
 }
 
-// CanStoreHint reports whether the table has a hint. It tries to create the record.
+// CanStoreHint reports whether the table's hint exists in storage, and tries to create it if not. A ColdFinder calls it
+// first, to avoid computing a list that could not be stored.
 func (t Target) CanStoreHint(ctx context.Context) bool {
 	if !t.hint.isStored {
 		t.hint.isDirty = true
@@ -234,14 +263,16 @@ func (t Target) CanStoreHint(ctx context.Context) bool {
 	return t.hint.isStored
 }
 
-// remember updates the hint with the outcome of a step that began at the given time.
+// remember updates the hint in memory after a step has run. The step began at started, and returned rep and err. If the
+// step has left no work, it gets an entry that lets later runs skip it. Otherwise its entry is removed, so that the
+// next run repeats it. remember also records whether the step's work is postponed. saveHint writes the changes.
 func (t Target) remember(ctx context.Context, op Operation, started time.Time, rep result.Step, err error) {
 	h := t.hint
 	if h == nil || t.Runner.DryRun {
 		return
 	}
 
-	// A failure must recur until it is fixed. Once any step has found the table broken, none may rely on an earlier run.
+	// A failure must recur until it is fixed. Once any step has found the table broken, no step may be skipped.
 	if errors.Is(err, outcome.ErrBroken) || errors.Is(err, fs.ErrNotExist) {
 		t.loadHint(ctx)
 		h.isDirty = h.isStored
@@ -253,7 +284,8 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 		return
 	}
 
-	// A step that failed, or that had no time for a round, has not shown that its wait is over.
+	// Record whether work is postponed. A step that failed, or that had no time for a round, has not shown that its
+	// wait is over.
 	hasEndedWait := err == nil && rep.Status != outcome.Deferred
 	if isWaiting := rep.Wait != ""; isWaiting || hasEndedWait {
 		t.rememberWait(op, isWaiting)
@@ -266,6 +298,8 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 		return
 	}
 
+	// Build the new entry. A step that was given cold manifests may not have read them, so it keeps the old start of
+	// maxHintAge. A step that did work records no version, so only an interval can let the next run skip it.
 	next := stepHint{Settings: t.settingsDigest(recurrence), Since: started.UTC(), RanAt: started.UTC(), Result: newStoredResult(rep)}
 	if last.Cold != nil {
 		next.Since = last.Since
@@ -284,7 +318,8 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 	h.isDirty = true
 }
 
-// isFinished reports whether a successful step has left no work, and nothing to warn about.
+// isFinished reports whether a step that returned no error has left no work and nothing to warn about. Only such a step
+// gets an entry in the hint.
 func isFinished(rep result.Step) bool {
 	hasLeftOrphans := rep.Orphans != nil && rep.Orphans.Left > 0
 	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped) > 0 || hasLeftOrphans

@@ -18,7 +18,8 @@ import (
 // MinMemory is the smallest memory budget of a run, in bytes.
 const MinMemory = 256 << 20
 
-// defaultMemory returns three quarters of the available memory, up to 4 GiB, or 1 GiB if that is unknown.
+// defaultMemory returns the memory budget, in bytes, of a run that sets none. It is three quarters of the available
+// memory, but at least MinMemory and at most 4 GiB. It is 1 GiB if the available memory is unknown.
 func defaultMemory() int64 {
 	limit := availableMemory(os.ReadFile)
 	if limit <= 0 {
@@ -52,8 +53,9 @@ func availableMemory(readFile func(string) ([]byte, error)) int64 {
 	return slices.Min(limits)
 }
 
-// cgroupLimitFiles returns the files that may hold a memory limit. A container sees its own cgroup
-// as the root of the hierarchy, whereas a systemd service sees the whole hierarchy.
+// cgroupLimitFiles returns the paths of the cgroup files that may hold a memory limit for this process: those of the
+// root, of the process's cgroup and of its ancestors. A container sees its own cgroup as the root of the hierarchy,
+// whereas a systemd service sees the whole hierarchy.
 func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
 	const v2, v1 = "/sys/fs/cgroup", "/sys/fs/cgroup/memory"
 	files := []string{path.Join(v2, "memory.max"), path.Join(v1, "memory.limit_in_bytes")}
@@ -84,7 +86,8 @@ func cgroupLimitFiles(readFile func(string) ([]byte, error)) []string {
 // sortMemoryFactor is the memory that a sort is assumed to need, as a multiple of its compressed input.
 const sortMemoryFactor = 8
 
-// freeTempBytes returns the space that is left for sorts.
+// freeTempBytes returns the free space in the temporary directory, to which sorts spill, but at most TempSize if that
+// is set. It returns 0 if the directory is unusable.
 func (b *Budget) freeTempBytes() uint64 {
 	// If the directory is unusable, a sort that has to spill reports it.
 	var free uint64
@@ -98,13 +101,18 @@ func (b *Budget) freeTempBytes() uint64 {
 	return free
 }
 
-// SortableBytes returns how much input one table can sort at once.
+// SortableBytes returns how many bytes of compressed input files one table can sort at once, with its part of the
+// temporary space or in its memory. The planner limits sorted file groups by it.
 func (b *Budget) SortableBytes() int64 {
 	return sortableBytes(b.freeTempBytes()/uint64(b.ParallelTables), b.Memory)
 }
 
-// sortableBytes returns how much input can be sorted on disk or in memory. Free space is rounded
-// down to a power of two, so that ordinary disk activity rarely changes a plan.
+// sortableBytes returns how many bytes of compressed input can be sorted with freeDisk bytes of temporary space or with
+// memory bytes of memory, whichever permits more. The limit on disk is rounded down to a power of two, so that ordinary
+// disk activity rarely changes a plan.
+//
+// For example, 100 GiB of free space can sort 25 GiB (rowsort.SpillFactor is 4), which is rounded down to 16 GiB. 4 GiB
+// of memory can sort only 512 MiB, so the result is 16 GiB.
 func sortableBytes(freeDisk uint64, memory int64) int64 {
 	onDisk := int64(1) << bits.Len64(freeDisk/rowsort.SpillFactor) >> 1
 	return max(onDisk, memory/sortMemoryFactor)

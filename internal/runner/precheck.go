@@ -21,11 +21,15 @@ const (
 	maxConcurrentPrechecks = parallel.Requests / 2
 	minPrecheckMemory      = 32 << 20
 
-	manifestExpansion     = 4 // memory per byte of a manifest
-	precheckBytesPerEntry = 1 << 10
+	manifestExpansion     = 4       // memory per byte of a manifest
+	precheckBytesPerEntry = 1 << 10 // memory per manifest entry
 )
 
-// PrecheckBudget returns how many of the tables to check concurrently, and the memory of each precheck.
+// PrecheckBudget returns how many of the given number of tables to precheck concurrently, and the memory of each
+// precheck in bytes. A precheck is a dry run that only reads metadata, so many of them share the memory of the whole
+// run. For example, 4 GiB allow 32 concurrent prechecks with 126 MiB each.
+//
+// It takes Budget.Memory for the budget of each concurrent table, as Budget.Divide leaves it.
 func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
 	available := (r.Budget.Memory - BaseMemory) * int64(r.Budget.ParallelTables)
 	concurrent = max(1, min(tables, maxConcurrentPrechecks, int(available/minPrecheckMemory)))
@@ -38,8 +42,9 @@ func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, me
 	return r.loadWithin(ctx, ident, "", memory)
 }
 
-// ManifestsFit reports whether a precheck with the given memory can read the table's manifests. It
-// reads the manifest list, which the steps then find in the store's cache.
+// ManifestsFit reports whether a precheck with the given memory, in bytes, can read the manifests of the table's
+// current snapshot and of the policy's branch. It estimates their size from the manifest lists, which the steps then
+// find in the store's cache. It returns false if a manifest list is unreadable.
 func (t Target) ManifestsFit(ctx context.Context, memory int64) bool {
 	if view := t.policyView(); view != t.Table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
 		return false
@@ -47,6 +52,8 @@ func (t Target) ManifestsFit(ctx context.Context, memory int64) bool {
 	return t.snapshotFits(ctx, t.Table.CurrentSnapshot(), memory)
 }
 
+// snapshotFits reports whether the manifests of head are estimated to need at most half of memory, which is a
+// precheck's budget in bytes. It returns true for a nil head, and false if the manifest list is unreadable.
 func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory int64) bool {
 	if head == nil {
 		return true
@@ -66,10 +73,14 @@ func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	return err == nil && need <= memory/2
 }
 
-// precheckTables finds the last attempt on each table, and completes the reports of the idle ones. It keeps no table, so work
-// always starts from a new load. It ignores errors, which recur during that work.
+// precheckTables examines all tables concurrently before any work starts, and records its findings in runs. It reads
+// each table's last attempt from the hint, for the schedule. If a dry run shows that no step has work, it marks the
+// table as idle and completes its report, so that the table is not scheduled.
+//
+// It keeps no loaded table, so work always starts from a new load. It ignores errors, because they recur during that
+// work and are reported then.
 func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
-	// At least half of --max-duration remains for the work.
+	// Prechecks stop in time to leave half of --max-duration for the work. An unchecked table is simply scheduled.
 	outOfTime := func() bool { return r.Budget.HasDeadline() && r.Budget.TimeLeft() < r.Budget.MaxDuration/2 }
 
 	concurrent, memory := r.PrecheckBudget(len(runs))
@@ -88,7 +99,8 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 			tgt.loadHint(ctx)
 		}
 
-		// Planning an unfinished table may be what has killed the last run.
+		// Plan only a table whose last attempt finished. Planning any other table may be what killed the last run, and
+		// would then kill this run before any work is done.
 		run.last = tgt.hint.Attempt
 		if run.last.State == finished && j.isLocal() {
 			run.report, run.idle = tgt.precheckIdle(ctx, j, memory)
@@ -120,20 +132,26 @@ func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result
 	return out, true
 }
 
-// Precheck says what the dry run of a step reads, which determines the memory that its precheck needs.
+// Precheck describes what the dry run of a step reads. The runner uses it to decide how much memory the step needs when
+// it checks whether a table is idle.
 type Precheck int
 
 // Precheck values.
 const (
-	// ReadsManifests is a plan that depends on the memory budget, so the precheck uses the real budget.
+	// ReadsManifests is for a step that reads manifests, and whose plan depends on the memory budget. Its precheck
+	// plans with the table's real budget, to get the same plan as a real run.
 	ReadsManifests Precheck = iota
-	// ListsFiles also reads manifests, but its plan does not depend on the memory.
+	// ListsFiles is for a step that lists files and reads manifests, but whose plan does not depend on the memory
+	// budget.
 	ListsFiles
-	// ReadsMetadata plans from the table's metadata.
+	// ReadsMetadata is for a step that plans from the table's metadata file, so that the size of the manifests does not
+	// matter.
 	ReadsMetadata
 )
 
-// precheckStep plans a step, and reports whether a real run would do nothing and return the same result.
+// precheckStep reports whether a step has nothing to do, according to the policy, the hint or a dry run within the
+// given memory. If so, it also returns the result that a real run would report. idle is false if the step has work, or
+// if the precheck cannot tell.
 func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_ result.Step, idle bool) {
 	if rep, disabled := t.Disabled(op); disabled {
 		return rep, true
@@ -141,6 +159,8 @@ func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_
 	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, true
 	}
+
+	// Record the attempt before planning, so that the next run skips this precheck if it kills the process.
 	if t.IsScheduled() { // Other commands write nothing to an idle table.
 		t.beginAttempt(ctx, unfinished)
 	}
@@ -148,6 +168,7 @@ func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (_
 		return result.Step{}, false
 	}
 
+	// Plan quietly, and without reading data files.
 	t.DryRun = true
 	t.ManifestsOnly = true
 	t.Log = t.Log.Level(max(t.Log.GetLevel(), zerolog.WarnLevel))

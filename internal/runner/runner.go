@@ -30,7 +30,8 @@ import (
 	"compactor/pkg/claim"
 )
 
-// Runner holds what the tables of one run share.
+// Runner runs jobs, and holds the configuration, connections and budget that all tables of a run share. Call NewRun to
+// get the copy for one run.
 type Runner struct {
 	Config   *config.Config
 	Catalog  *catalog.Catalog
@@ -41,11 +42,14 @@ type Runner struct {
 	Progress *progress.Sink // may be nil
 	// ConfigFlag is the value of --config, if any, for suggested commands.
 	ConfigFlag string
-	// QuietWarnings means that Log omits warnings only because of --quiet.
+	// QuietWarnings is true if Log omits warnings only because of --quiet. A warning about a mistake that can cost
+	// history is then logged anyway.
 	QuietWarnings bool
-	// QuietErrors omits the errors of steps from the log, because the report shows them in the same place.
+	// QuietErrors omits the errors of steps from the log. It is set if the log and the report go to the same
+	// destination, where each error would appear twice.
 	QuietErrors bool
-	// OnReport, if not nil, receives the full report of each call, of which the public API exposes only a part.
+	// OnReport, if not nil, receives the full report of each call of the public API, which itself returns only a part.
+	// The command prints that report.
 	OnReport func(report any)
 	// TestHook, if not nil, receives a pointer to each dependency and each options struct of a step, and
 	// may change it. Tests inject faults through it, and reach limits with small tables.
@@ -55,14 +59,15 @@ type Runner struct {
 	RunID   string
 	Started time.Time
 	Index   *ownership.Index // receives the tables that are listed and loaded
-	Deletes *gc.Budget       // nil means no limit
-	causes  *sync.Map        // of the failures so far
+	Deletes *gc.Budget       // how many files the run may still delete; nil means no limit
+	causes  *sync.Map        // set of the causes of failures so far; see recordCause
 
-	readOnly claim.ReadOnlyTables // see FindReadOnlyTables
+	readOnly claim.ReadOnlyTables // tables that ColdFront has adopted read-only; see FindReadOnlyTables
 }
 
-// NewRun returns a copy of r that has the state of one run, and whose configuration includes the options; see
-// [config.Config.WithOptions]. If r already has a run ID, a start time or a deadline, the copy keeps it.
+// NewRun returns a copy of r for one run, with a run ID, a start time, a deadline and the defaults of its budget. If r
+// already has a run ID, a start time or a deadline, the copy keeps it. options override the configuration; see
+// [config.Config.WithOptions]. If they are invalid, the error wraps ErrUsage.
 func (r *Runner) NewRun(options ...any) (*Runner, error) {
 	cfg, err := r.Config.WithOptions(options...)
 	if err != nil {
@@ -87,7 +92,8 @@ func (r *Runner) NewRun(options ...any) (*Runner, error) {
 	return &run, nil
 }
 
-// Template is the representation of a maintenance.Maintainer. The command converts one, because its settings also come from
+// Template holds the settings from which runs are created, and is the underlying type of maintenance.Maintainer. The
+// command converts a Template to a Maintainer instead of calling maintenance.New, because its settings also come from
 // flags and the environment.
 type Template struct{ runner *Runner }
 
@@ -97,14 +103,15 @@ func NewTemplate(r *Runner) *Template { return &Template{r} }
 // NewRun calls [Runner.NewRun].
 func (t *Template) NewRun(options ...any) (*Runner, error) { return t.runner.NewRun(options...) }
 
-// Deliver passes a report to OnReport.
+// Deliver passes the full report of a call to Runner.OnReport, if that is set.
 func (r *Runner) Deliver(report any) {
 	if r.OnReport != nil {
 		r.OnReport(report)
 	}
 }
 
-// Hooked returns value as the runner's TestHook leaves it.
+// Hooked lets the runner's TestHook change value, and returns the result. Without a hook, as in production, it returns
+// value unchanged.
 func Hooked[T any](r *Runner, value T) T {
 	if r.TestHook != nil {
 		r.TestHook(&value)
@@ -137,16 +144,18 @@ func LoadConfig(src config.Source) (*config.Config, error) {
 type Job struct {
 	Tables Tables
 	Steps  []Operation
-	// Configs replaces the policies of the run for some steps, by name.
+	// Configs has, by step name, a configuration that replaces that of the run for one step, because the step was given
+	// options of its own.
 	Configs map[string]*config.Config
 	// Explicit is true if the command names a single step. The step then runs even if the policy
 	// disables it, and fails if it does not apply to the table. With Tables.All, a table can still opt out.
 	Explicit bool
 
-	selection Selection
+	selection Selection // the expansion of Tables; set by Runner.Run
 }
 
-// isLocal reports whether no other process takes part in the job.
+// isLocal reports whether this process does the whole job, which means that no step is part of a distributed
+// compaction.
 func (j Job) isLocal() bool {
 	return !slices.ContainsFunc(j.Steps, func(op Operation) bool { return op.Traits().Distributed })
 }
@@ -155,11 +164,12 @@ func (j Job) isLocal() bool {
 type Report struct {
 	result.Run
 
-	Errs map[string]error        `json:"-"` // of each table, by name
-	Gone func(table string) bool `json:"-"` // see Runner.Gone
+	Errs map[string]error        `json:"-"` // the most severe error of each table, or nil, by table name
+	Gone func(table string) bool `json:"-"` // reports whether a table was dropped or excluded; see Runner.Gone
 }
 
-// NewReport returns a report without tables of a run that ends now with err.
+// NewReport returns the report of a run that began at started and ends now. err, which may be nil, determines the exit
+// code. The report lists no tables yet.
 func NewReport(started time.Time, err error) *Report {
 	return &Report{Run: result.Run{
 		Program:    "compactor",
@@ -171,8 +181,9 @@ func NewReport(started time.Time, err error) *Report {
 	}}
 }
 
-// Run applies the job's steps to every selected table, and continues after a table fails. It returns
-// the most severe error of any table. The report is nil if no table was selected.
+// Run applies the job's steps to every selected table, and continues after a table fails. It returns the report and the
+// most severe error of any table. The report is nil if the run fails before it starts on the tables, for example
+// because none is selected.
 func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	if !r.DryRun {
 		if err := r.Catalog.CheckWritable(); err != nil {
@@ -190,12 +201,13 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 
 	tables, errs := r.runTables(ctx, j)
 
-	// A misspelled pattern can cost history. Only the reports show whether the run expires, because a
-	// table's properties can enable the step.
+	// A misspelled pattern can cost history, so warn despite --quiet if the run expires snapshots. Only the reports
+	// show whether it does, because a table's properties can enable the step.
 	if r.QuietWarnings && slices.ContainsFunc(tables, ranExpiration) {
 		r.warnUnmatchedGlobs(r.Log.Level(zerolog.WarnLevel), j.selection)
 	}
 
+	// A namespace that could not be listed is reported like a failed table, because its tables were not maintained.
 	for _, f := range j.selection.Failures {
 		err := outcome.WithCancelCause(ctx, fmt.Errorf("list tables: %w", f.Err))
 		namespace := result.Table{Table: f.Name, Steps: []result.Step{}, Error: err.Error()}
@@ -231,14 +243,15 @@ func ranExpiration(t result.Table) bool {
 // tableRun is the state of one table in a run.
 type tableRun struct {
 	ident table.Identifier
-	last  attempt // zero if the precheck did not get as far as the hint
-	idle  bool    // see precheckTables
+	last  attempt // the latest earlier attempt, from the hint; zero if the precheck did not read one
+	idle  bool    // the precheck found no work, and has completed the report
 
 	report result.Table
 	errs   []error // one for each step that ran, then any error of the table itself
 }
 
-// runTables runs a job. It returns one report and one error per table, in the order of the selection.
+// runTables runs a job on its selected tables: it finds the idle tables, orders the others, and works on those. It
+// returns one report and one error, which may be nil, per table, in the order of the selection.
 func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, errs []error) {
 	runs := make([]*tableRun, len(j.selection.Chosen))
 	for i, ident := range j.selection.Chosen {
@@ -251,6 +264,8 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 		r.precheckTables(ctx, runs, j)
 	}
 
+	// Work on the tables that are not idle. A table is told if others are queued behind it, so that it leaves them
+	// time.
 	queue := schedule(runs, r.Started)
 	if idle := len(runs) - len(queue); idle > 0 {
 		r.Log.Info().Int("idle", idle).Int("tables", len(runs)).Msg("tables checked")
@@ -259,7 +274,7 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 		r.Progress.NextTable()
 		run.report, run.errs = r.runTable(ctx, run.ident, j, len(queue)-i > r.Budget.ParallelTables)
 
-		// There is no report if a later table kills the process.
+		// Log a failure right away, because there is no report if a later table kills the process.
 		if t := run.report; i+1 < len(queue) && t.ExitCode != 0 && t.Status != outcome.Stopped && t.Cause == "" {
 			r.Log.Info().Str("table", t.Table).Str("status", string(t.Status)).Int("exit_code", t.ExitCode).Msg("table needs attention")
 		}
@@ -274,8 +289,9 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 	return reports, errs
 }
 
-// ForEachTable starts the calls of do in order, at most limit at a time. Unlike parallel.ForEach, it
-// continues after a cancellation, because every table needs a report.
+// ForEachTable calls do with the index and value of each element of tables, and waits for all calls. The calls start in
+// order, at most limit at a time. Unlike parallel.ForEach, it continues after a cancellation, because every table needs
+// a report.
 func ForEachTable[T any](limit int, tables []T, do func(int, T)) {
 	var workers errgroup.Group
 	workers.SetLimit(limit)

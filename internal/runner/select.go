@@ -43,17 +43,17 @@ func (t Tables) Validate() error {
 	return nil
 }
 
-// Selection is the result of Runner.Select.
+// Selection is the list of tables that a command works on, as Runner.Select has expanded it from names and globs.
 type Selection struct {
-	Tables // with the catalog's spelling of the names
+	Tables // the request, with the catalog's spelling of the names
 
-	Chosen   []table.Identifier
-	Failures []ListFailure
+	Chosen   []table.Identifier // the selected tables, without duplicates and exclusions
+	Failures []ListFailure      // namespaces whose tables are unknown
 
-	// matched records, for each glob, whether it matched a listed table or could match a table in
-	// a namespace that is excluded or cannot be listed.
+	// matched records, for each glob, whether it matched a listed table, or could match a table in a namespace that is
+	// excluded or cannot be listed. A glob that does neither may be misspelled.
 	matched     map[string]bool
-	hasUnlisted bool // there is such a namespace
+	hasUnlisted bool // some namespace is excluded or cannot be listed
 }
 
 // ListFailure is a namespace that could not be listed.
@@ -62,8 +62,11 @@ type ListFailure struct {
 	Err  error
 }
 
-// Select expands globs and --all, and removes duplicate and excluded tables. It does not check
-// that explicitly named tables exist. It rejects an exclusion or a tables entry that names a namespace.
+// Select returns the tables that a command works on. It expands globs and --all by listing the catalog, and removes
+// duplicate and excluded tables. It does not check that explicitly named tables exist.
+//
+// The error wraps ErrUsage if a glob matches no table, if the exclusions leave none, or if an exclusion or a tables
+// entry of the configuration names a namespace instead of its tables.
 func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	s := Selection{Tables: tables}
 	if err := tables.Validate(); err != nil {
@@ -96,11 +99,13 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 		seen[key] = true
 	}
 
+	// Add the named tables in the catalog's spelling, so that two spellings of one table count as duplicates.
 	ForEachTable(catalog.ConcurrentLookups, s.Names, func(i int, typed table.Identifier) { s.Names[i] = r.lookUpName(ctx, typed) })
 	for _, ident := range s.Names {
 		add(ident)
 	}
 
+	// Add the tables that match a glob. Only the namespaces that could contain a match are listed.
 	globs := s.included()
 	if len(globs) > 0 {
 		var listed []table.Identifier
@@ -146,7 +151,9 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	return s, r.rejectNamespacePatterns(ctx, s)
 }
 
-// rejectNamespacePatterns checks each namespace that contains a chosen table, at any depth.
+// rejectNamespacePatterns returns ErrUsage if an exclusion or a tables entry of the configuration names a namespace,
+// such as "sales" instead of "sales.*". Such a pattern matches no table, so the tables that it was meant for would be
+// maintained without it. Only the namespaces that contain a chosen table, at any depth, are checked.
 func (r *Runner) rejectNamespacePatterns(ctx context.Context, s Selection) error {
 	seen := map[string]bool{}
 	for _, ident := range s.Chosen {
@@ -168,8 +175,9 @@ func (r *Runner) rejectNamespacePatterns(ctx context.Context, s Selection) error
 	return nil
 }
 
-// rejectPatternsOf returns an error if an exclusion or a tables entry is the name of ns, and no table
-// has that name. A glob such as *_tmp is valid, because it may be meant for tables that come and go.
+// rejectPatternsOf returns ErrUsage if a pattern in exclude or a tables entry of the configuration is the name of the
+// namespace ns, and no table has that name. Patterns with wildcards are never rejected: a glob such as *_tmp may be
+// meant for tables that come and go.
 func (r *Runner) rejectPatternsOf(ctx context.Context, ns table.Identifier, exclude []string) error {
 	isName := func(pattern string) bool { return !config.IsGlob(pattern) && r.Config.Matches(pattern, policyName(ns)) }
 	var source, pattern string
@@ -198,7 +206,7 @@ func (r *Runner) rejectPatternsOf(ctx context.Context, ns table.Identifier, excl
 	return outcome.Usagef("%s: %w", source, config.NamespacePatternError(pattern))
 }
 
-// included returns the globs that select tables.
+// included returns the globs that select tables, as opposed to those that exclude them. For --all, that is "*".
 func (s Selection) included() []string {
 	if s.All {
 		return []string{"*"}
@@ -206,26 +214,29 @@ func (s Selection) included() []string {
 	return s.Globs
 }
 
-// covers reports whether one of the selected globs matches a table's name, or a pattern as it is written.
+// covers reports whether --all or one of the command's globs matches name. It ignores exclusions. name is the name of a
+// table, or a pattern from the configuration, which is then treated as a plain name.
 func (s Selection) covers(cfg *config.Config, name string) bool {
 	return slices.ContainsFunc(s.included(), func(glob string) bool { return cfg.Matches(glob, name) })
 }
 
-// recordMatches marks the globs for which matches returns true.
+// recordMatches records each glob for which matches returns true as matched, so that the glob is not reported as
+// matching no table.
 func (s Selection) recordMatches(matches func(glob string) bool) {
 	for glob := range s.matched {
 		s.matched[glob] = s.matched[glob] || matches(glob)
 	}
 }
 
-// recordUnlisted marks the globs that could match a table in a namespace whose tables are unknown.
+// recordUnlisted notes that the tables of ns are unknown, because ns is excluded or cannot be listed. Every glob that
+// could match a table in ns then counts as matched.
 func (s *Selection) recordUnlisted(ns table.Identifier) {
 	s.hasUnlisted = true
 	s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
 }
 
-// unmatchedEntries returns the tables entries of the configuration that match no table. It finds only those
-// that the selected globs cover.
+// unmatchedEntries returns the tables entries of the configuration that match no table, and may be misspelled. It
+// considers only the entries that fall within the command's globs, because other tables may not have been listed.
 func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.TablePolicy) {
 	for _, entry := range cfg.Tables {
 		if s.covers(cfg, entry.Match) && !s.matched[entry.Match] {
@@ -259,8 +270,11 @@ func (r *Runner) warnUnmatchedGlobs(log zerolog.Logger, sel Selection) {
 	}
 }
 
-// Gone returns a function that reports whether a command has shown that a table was dropped or is
-// excluded. outcomes has the error, or nil, of each table and each ListFailure of the selection, by name.
+// Gone returns a function that reports whether the named table is known to have been dropped or excluded. The metrics
+// use it to discard the values of such tables. A selected table is gone if it was not found. Any other table is gone if
+// the command's globs match its name, unless its namespace could not be listed.
+//
+// outcomes has the error, or nil, of each table and each ListFailure of the selection, by name.
 func (r *Runner) Gone(s Selection, outcomes map[string]error) func(name string) bool {
 	return func(name string) bool {
 		if err, selected := outcomes[name]; selected {
@@ -280,7 +294,8 @@ func (r *Runner) Gone(s Selection, outcomes map[string]error) func(name string) 
 	}
 }
 
-// namespaceGlob returns the name of a ListFailure.
+// namespaceGlob returns the glob that matches all tables of ns, such as "sales.*". Reports use it as the name of a
+// namespace that could not be listed.
 func namespaceGlob(ns table.Identifier) string { return tablename.String(ns) + ".*" }
 
 // IsNamed reports whether a table was named explicitly rather than matched by a glob.
@@ -319,7 +334,8 @@ func (r *Runner) CanonicalName(ctx context.Context, typed table.Identifier) tabl
 	return ident
 }
 
-// lookUpName is the part of CanonicalName that is safe for concurrent use.
+// lookUpName returns the table name as the catalog lists it. If the lookup fails, it logs a warning and returns the
+// name as typed. Unlike CanonicalName, it is safe for concurrent use.
 func (r *Runner) lookUpName(ctx context.Context, typed table.Identifier) table.Identifier {
 	ident, err := r.Catalog.CanonicalName(ctx, typed)
 	if err != nil {

@@ -20,31 +20,34 @@ import (
 	"compactor/internal/result"
 )
 
-// Operation applies a step to any table. It may also implement Recurring, ColdFinder, WorkFinder, Reclaimer or SelfLoading.
+// Operation is a step as the runner sees it. Traits describes the step, and Run applies it to one table. An Operation
+// may also implement Recurring, ColdFinder, WorkFinder, Reclaimer or SelfLoading.
 type Operation interface {
 	Traits() Traits
 	Run(ctx context.Context, t Target) (result.Step, error)
 }
 
-// Traits describe a step.
+// Traits are the fixed properties of a step that determine how the runner treats it.
 type Traits struct {
-	Name string // also of its section in the policy
-	// Recovers is true if the step also runs on a disabled table, as operators need while they recover it.
+	Name string // of the step, and of its section in the policy
+	// Recovers is true for a step that recovers a table, such as repair or restore. It runs even on a disabled table,
+	// because operators need it while the table's maintenance is turned off.
 	Recovers bool
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
-	// Distributed is true if other processes take part, so that an idle table cannot be left out.
+	// Distributed is true if other processes take part in the step. The step then runs even on a table that looks idle.
 	Distributed bool
-	Precheck    Precheck
+	Precheck    Precheck // what the step's dry run reads
 }
 
-// Reclaimer estimates the bytes that a disabled step would free. It reads nothing.
+// Reclaimer is an Operation that can estimate how many bytes it would free. The report shows the estimate if the step
+// is disabled. ReclaimableBytes must not read any file.
 type Reclaimer interface {
 	ReclaimableBytes(t Target) int64
 }
 
-// Disabled returns the result of a step that the configuration disables, and whether it does. It uses
-// only the table's metadata.
+// Disabled reports whether the configuration disables a step for the table, or disables the whole table. If so, it also
+// returns the result to report in place of running the step. It uses only the table's loaded metadata.
 func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 	code, isTableDisabled := t.Runner.tableDisabled(t.Table.Identifier(), t.Table.Properties())
 	switch enabled := t.Policy.Switch(op.Traits().Name); {
@@ -69,14 +72,16 @@ func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 	return rep, true
 }
 
-// notStarted returns the result of a step that had no reason to start.
+// notStarted returns the result of a step that did not run, with the status NothingToDo. code gives the reason, such as
+// a disabled or dropped table.
 func notStarted(op Operation, code result.Code) result.Step {
 	rep := result.Step{Step: op.Traits().Name, Status: outcome.NothingToDo, Code: code}
 	_ = report.Explain(&rep, "", nil) // It returns no error of its own.
 	return rep
 }
 
-// viewFor returns the table as a step sees it. The branch may not exist.
+// viewFor returns the table on the branch that a step works on: the policy's branch if the step follows it, and
+// otherwise main. The branch may not exist.
 func (t Target) viewFor(op Operation) *table.Table {
 	if op.Traits().FollowsBranch {
 		return t.policyView()
@@ -84,11 +89,14 @@ func (t Target) viewFor(op Operation) *table.Table {
 	return branchview.Main(t.Table)
 }
 
-// runStep runs and logs a step, unless it depends on an invalid table property.
+// runStep runs one step on the table, updates the hint, and logs the outcome. If the hint lets this run skip the step,
+// it returns the stored result instead. The step fails without running if it depends on an invalid table property.
 func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) {
 	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, nil
 	}
+
+	// Store the attempt before the step starts, so that the next run knows if the step kills the process.
 	t.Task = t.Runner.Progress.StartPhase(t.Name+" "+op.Traits().Name, "planning")
 	defer t.Task.Done()
 	t.beginAttempt(ctx, running)
@@ -106,6 +114,7 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 		rep = result.Step{Step: op.Traits().Name, Status: outcome.Failed, Reason: err.Error()}
 	}
 
+	// Log the outcome. A cause that fails many tables is logged only for the first.
 	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
 	if err != nil {
 		isNew := t.Runner.recordCause(err)
@@ -123,8 +132,9 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 	return rep, nil
 }
 
-// wasDroppedDuringStep reports whether a step's error is moot, because the table was dropped or created again. A
-// table that the command names must still exist.
+// wasDroppedDuringStep reports whether a step's error can be ignored, because the table was dropped or re-created while
+// the step ran. It reloads the table to find out. It returns false for a nil error and for ErrIntegrity. A table that
+// the command names must still exist, and if the command also names the step, no error is ignored.
 func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 	if stepErr == nil || errors.Is(stepErr, outcome.ErrIntegrity) || (t.named && t.explicit) {
 		return false
@@ -136,8 +146,11 @@ func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 	return catalog.IdentityOf(t.Table).Verify(current) != nil
 }
 
-// RunIfApplicable runs a step. Unless the command names the step, a limitation of the table is
-// reported without an error, because it would otherwise fail every scheduled run. So is a wait, until it is overdue.
+// RunIfApplicable runs a step on the table, and turns expected obstacles into results instead of errors. Reaching
+// --max-duration defers the work. Unless the command names the step, a limitation of the table skips the step, because
+// it would otherwise fail every scheduled run. Postponed work is not an error either, until it has been due for too
+// long.
+//
 // A panic is returned as an error, so that the other tables are still maintained.
 func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Step, err error) {
 	defer parallel.Recover(&err)
@@ -148,6 +161,8 @@ func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Ste
 	return t.reportNeglectedMain(ctx, op, rep)
 }
 
+// runOnBranch runs a step on the branch that it works on. It converts ErrMaxDuration into a deferred result. In a
+// scheduled run, it also converts a limitation or postponed work into a result without an error.
 func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, err error) {
 	t, err = t.OnBranch(branchview.Name(t.viewFor(op)))
 	if err != nil {
@@ -162,6 +177,7 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 		return result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 
+	// Run the step. An error without a limitation is returned as it is, unless the step only ran out of time.
 	rep, err := op.Run(ctx, t)
 	rep.Limitation = catalog.LimitationOf(err)
 	outOfTime := errors.Is(err, ErrMaxDuration)
@@ -173,6 +189,7 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 		return rep, err
 	}
 
+	// The step has met a limitation, which is not a failure. The status depends on how far the step got.
 	switch {
 	case slices.ContainsFunc(rep.Rounds, func(r result.Round) bool { return r.Committed }):
 		rep.Status = outcome.Done // The limitation applies only to some of the table's files.
@@ -186,14 +203,17 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 		rep.Reason = report.UnsupportedFileSystem(t.Table.MetadataLocation())
 	}
 	rep.Reason = cmp.Or(rep.Reason, outcome.Message(err))
+
+	// Some limitations only postpone the work, and fail the step if they last too long.
 	if w, isWaiting := waitOf(rep.Limitation, rep.Reason, err); isWaiting && rep.Status == outcome.Skipped {
 		return t.reportWait(ctx, op, rep, w)
 	}
 	return rep, nil
 }
 
-// rejectBranch reports an error from OnBranch. A run over many tables skips those that lack the branch.
-// If the command names the table or the step, the name of the branch is more likely a mistake.
+// rejectBranch returns the result of a step whose branch could not be selected; err is the error of OnBranch. A
+// scheduled run over many tables skips a table that lacks the branch. If the command names the table or the step, the
+// step fails, because the name of the branch is more likely a mistake.
 func (t Target) rejectBranch(op Operation, err error) (result.Step, error) {
 	rep := result.Step{Step: op.Traits().Name, Branch: branchview.Label(t.viewFor(op)), Status: outcome.Failed, Reason: err.Error()}
 	if t.explicit || t.named || !LacksBranch(err) {
@@ -205,8 +225,9 @@ func (t Target) rejectBranch(op Operation, err error) (result.Step, error) {
 	return rep, nil
 }
 
-// deferOnMaxDuration converts ErrMaxDuration into a successful result, because reaching --max-duration is
-// not a failure. Committed rounds and skipped or failed groups are still reported.
+// deferOnMaxDuration converts a step's ErrMaxDuration into a successful result, because reaching --max-duration is not
+// a failure. The result still reports the committed rounds. If the step has skipped or failed file groups, the error
+// becomes ErrPartial instead. With any other error, rep and err are returned unchanged.
 func deferOnMaxDuration(rep result.Step, err error) (result.Step, error) {
 	if !errors.Is(err, ErrMaxDuration) {
 		return rep, err

@@ -30,7 +30,8 @@ func newStoredResult(s result.Step) storedResult {
 	return r
 }
 
-// step is the inverse of newStoredResult. It escapes the strings, which are untrusted.
+// step converts the stored values back into the result of a step that was skipped because the table is unchanged. It
+// escapes the strings, because they come from the hint, which is untrusted.
 func (r storedResult) step() result.Step {
 	s := result.Step{
 		Code: result.TableUnchanged, Detail: tablename.EscapeAndJoinLines(r.Reason),

@@ -22,12 +22,15 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// maxTableAge is how long steps that find no work pass a loaded table on to the next step. That table
-// is used only for planning: every step loads it again before it commits or deletes files.
+// maxTableAge is how long a loaded table may be reused by the next step, if the previous step found no work. Such a
+// table is used only for planning: every step loads the table again before it commits or deletes files.
 const maxTableAge = 30 * time.Second
 
-// runTable runs the steps on one table and returns their errors. It stops after a conflict, an ambiguous commit, a held
-// or lost claim, an integrity failure, a panic, a signal or an object store failure.
+// runTable runs the job's steps in order on one table, and returns the table's report and the errors, which may include
+// nil. othersWait is true if other tables are queued behind this table, so that its steps must leave them time.
+//
+// Most failures of a step do not stop the later steps. These do: a conflict, an ambiguous commit, a held or lost claim,
+// an integrity failure, a panic, a signal, and a failure of the whole object store.
 func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, othersWait bool) (result.Table, []error) {
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error
@@ -40,19 +43,24 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	var tgt, stepTarget Target
 	tableHint := hint{tracksAttempts: len(j.selection.Chosen) > 1}
 	for i, op := range j.Steps {
+		// Decide whether to start. The deadline applies only to the first step, so that a table with a backlog of
+		// compaction still gets its cleanup steps.
 		if ctx.Err() != nil && len(out.Steps) == 0 {
 			fail(fmt.Errorf("%s was not started: %w", out.Table, context.Cause(ctx)))
 			break
 		}
-		if r.Budget.CheckDeadline() != nil && i == 0 { // A backlog must not keep its own table from being cleaned up.
+		if r.Budget.CheckDeadline() != nil && i == 0 {
 			out.Reason = report.StepsNotStarted(out, ErrMaxDuration)
 			break
 		}
-		if code, disabled := r.tableDisabled(ident, nil); disabled && !op.Traits().Recovers { // Check before loading, which may fail.
+		// Check for a disabled table before loading it, because the load may fail.
+		if code, disabled := r.tableDisabled(ident, nil); disabled && !op.Traits().Recovers {
 			out.Steps = append(out.Steps, notStarted(op, code))
 			continue
 		}
 
+		// Load the table and resolve its policy. It is not a failure if a table that was only listed has been dropped,
+		// or if a scheduled run meets a limitation.
 		done, err := r.refresh(ctx, &tgt, ident, op)
 		out.Steps = append(out.Steps, done...)
 		if !j.selection.IsNamed(ident) && r.WasDropped(ctx, ident, err) {
@@ -71,6 +79,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 			break
 		}
 
+		// Set up the step. The table's properties are known now, and may disable it.
 		if len(out.Steps) == 0 {
 			tgt.warnAboutProperties()
 		}
@@ -85,6 +94,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 		stepTarget.othersWait = othersWait
 		stepTarget.reserve = r.Budget.reserve(othersWait, i+1 < len(j.Steps))
 
+		// Run the step, and stop if its outcome rules out the later steps.
 		rep, err := stepTarget.runStep(ctx, op)
 		err = outcome.WithCancelCause(ctx, err)
 		if r.DryRun && rep.Status != "" {
@@ -95,10 +105,12 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || rep.Code == result.TableDropped {
 			break
 		}
-		if store.IsStoreWideError(err) && !store.IsFull(err) { // The later steps free space.
+		if store.IsStoreWideError(err) && !store.IsFull(err) { // On a full store, the later steps free space.
 			out.Reason = report.StepsNotStarted(out, errors.New("the object store failed"))
 			break
 		}
+
+		// The step may have changed the table, so the next step must load it again.
 		if err != nil || !foundNoWork(rep) {
 			tgt = Target{}
 		}
@@ -107,6 +119,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	out.Cause = soleCause(errs)
 	out.Close(outcome.MostSevere(errs...))
 
+	// Record how the attempt ended. In the next run, an unfinished table goes after those that finished.
 	state := finished
 	wasDeferred := out.Status == outcome.Deferred || slices.ContainsFunc(out.Steps, func(s result.Step) bool { return s.WasDeferred })
 	if wasDeferred || out.ExitCode != 0 {
@@ -116,7 +129,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, ot
 	return out, errs
 }
 
-// explainLostMetadata turns a load error into ErrBroken, if the store confirms that the table's metadata file is missing or corrupt.
+// explainLostMetadata wraps loadErr, the error of loading a table, in ErrBroken if the store confirms that the table's
+// metadata file is missing or corrupt. Otherwise it returns loadErr unchanged.
 func (r *Runner) explainLostMetadata(ctx context.Context, ident table.Identifier, loadErr error) error {
 	isOutage := errors.Is(loadErr, context.DeadlineExceeded) || store.IsStoreWideError(loadErr)
 	if isOutage || errors.Is(loadErr, store.ErrReadLimit) || !outcome.IsUnclassified(loadErr) {
@@ -128,7 +142,9 @@ func (r *Runner) explainLostMetadata(ctx context.Context, ident table.Identifier
 	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("%w; the table is broken: run compactor check %s", loadErr, textfmt.ShellQuote(tablename.String(ident))))
 }
 
-// explainReadLimit restates a load error in terms of the whole run's memory, if the metadata is too large.
+// explainReadLimit adds advice to the error of loading the named table, if its metadata is too large for the memory
+// budget. The advice gives the value of --memory that the whole run would need. For a scheduled run, it also gives a
+// command that expires the table's snapshots. Any other error is returned unchanged.
 func (r *Runner) explainReadLimit(err error, name string, j Job) error {
 	tooLarge, ok := errors.AsType[store.ReadLimitError](err)
 	if !ok {
@@ -157,13 +173,17 @@ func (r *Runner) explainReadLimit(err error, name string, j Job) error {
 		err, command, mebibytes(max(total, tooLarge.Memory())), textfmt.ShellQuote(name))
 }
 
-// SelfLoading is an Operation that can work on a table that the catalog fails to load.
+// SelfLoading is an Operation that loads the table itself, in place of the runner. It can therefore work on a table
+// that the catalog fails to load, as a repair must.
 type SelfLoading interface {
-	// Load also returns the results of what it did. If the target has no table, the step is finished.
+	// Load returns the target for the step, and the results of any work that it did in order to load the table. If the
+	// target has no table, the step is finished, and the runner does not call Run.
 	Load(ctx context.Context, r *Runner, ident table.Identifier) (Target, []result.Step, error)
 }
 
-// refresh loads the table into tgt, unless the previous step has passed on a recent one.
+// refresh ensures that tgt has a recently loaded table for the step op. It keeps the previous step's table if that is
+// at most maxTableAge old, and loads the table otherwise. A SelfLoading step always loads the table itself, and done
+// has the results of any work that it did for that.
 func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifier, op Operation) (done []result.Step, err error) {
 	if loader, ok := op.(SelfLoading); ok {
 		*tgt, done, err = loader.Load(ctx, r, ident)
@@ -173,7 +193,8 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 	return done, err
 }
 
-// WasDropped reports whether loadErr means only that a table was dropped: the catalog does not list it either.
+// WasDropped reports whether a table failed to load with loadErr only because it was dropped. That is the case if the
+// catalog reports no such table, and a new listing of the namespace does not contain the table either.
 func (r *Runner) WasDropped(ctx context.Context, ident table.Identifier, loadErr error) bool {
 	if !errors.Is(loadErr, icebergcatalog.ErrNoSuchTable) {
 		return false

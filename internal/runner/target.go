@@ -31,35 +31,40 @@ type Target struct {
 	DryRun bool
 	// ManifestsOnly asks a dry run to plan without reading data files.
 	ManifestsOnly bool
-	// IgnoreDeadline waits for the claim regardless of the deadline, for a step that works before it acquires the claim.
+	// IgnoreDeadline keeps the run's deadline from shortening the wait for the claim. A step sets it if it does its
+	// work before it acquires the claim, because giving up would waste that work.
 	IgnoreDeadline bool
 	// Earlier has the results of the table's previous steps in this run.
 	Earlier []result.Step
 	Log     zerolog.Logger
 	Task    *progress.Task // may be nil
 
-	loadedAt time.Time
-	explicit bool  // the command names the step; see Job.Explicit
-	named    bool  // the command names the table, rather than a glob or --all
-	hint     *hint // nil outside of a job
+	loadedAt time.Time // when Table was loaded
+	explicit bool      // the command names the step; see Job.Explicit
+	named    bool      // the command names the table, rather than a glob or --all
+	hint     *hint     // shared by the table's steps; nil outside of Runner.Run
 
-	othersWait bool          // another table cannot start before this one ends
-	reserve    time.Duration // of the run's time, for the steps and tables that follow
+	othersWait bool          // another table is queued, and cannot start until a running table ends
+	reserve    time.Duration // how much of the run's time the step must leave to later steps and tables
 }
 
-// Loader loads a table's metadata.
+// Loader loads a table's metadata. It is a named type so that Runner.TestHook can recognize and replace it.
 type Loader func(context.Context, table.Identifier) (*table.Table, error)
 
-// Load loads a table and resolves its policy. The error wraps store.ErrReadLimit if the budget is too small for its metadata.
+// Load loads a table and resolves its policy. The error wraps store.ErrReadLimit if the memory budget is too small for
+// the table's metadata.
 func (r *Runner) Load(ctx context.Context, ident table.Identifier) (Target, error) {
 	return r.LoadVersion(ctx, ident, "")
 }
 
-// LoadVersion is like Load, but reads the metadata file at location unless that is empty.
+// LoadVersion is like Load, but reads the metadata file at location instead of the version that the catalog points to.
+// With an empty location, it is the same as Load.
 func (r *Runner) LoadVersion(ctx context.Context, ident table.Identifier, location string) (Target, error) {
 	return r.loadWithin(ctx, ident, location, r.Budget.Memory)
 }
 
+// loadWithin loads a table, from the metadata file at location unless that is empty, and resolves its policy. It fails
+// with store.ErrReadLimit if working with the metadata would need more than memory bytes.
 func (r *Runner) loadWithin(ctx context.Context, ident table.Identifier, location string, memory int64) (t Target, err error) {
 	ctx = store.WithReadLimit(ctx, memory/store.MetadataExpansion)
 	t = Target{Name: tablename.String(ident), Runner: r, Memory: r.Budget.Memory, DryRun: r.DryRun, Log: r.Log, loadedAt: r.Budget.Now()}
@@ -76,17 +81,24 @@ func (r *Runner) loadWithin(ctx context.Context, ident table.Identifier, locatio
 	return t, nil
 }
 
-// TableContext returns the context for work on a table. The table's scope includes its expire.locations, which no property
-// can set. The read limit is above that of Load, so that metadata can grow during a step.
+// TableContext returns the context for all work on a table. The context carries two settings for the store:
+//
+//   - The configured expire.locations, which extend the locations in which the table's files may be deleted. No table
+//     property can set them.
+//   - A limit on the size of metadata that is read into memory. It is higher than the limit of Load, so that the
+//     metadata can grow during a step.
 func (r *Runner) TableContext(ctx context.Context, ident table.Identifier) context.Context {
 	ctx = store.WithReadLimit(ctx, r.Budget.Memory/4)
 	return catalog.WithLocations(ctx, r.Config.PolicyFor(policyName(ident), nil).Expire.LocationList())
 }
 
-// policyName returns namespace.table, unquoted, as the globs of policies match it.
+// policyName returns a table's name in the form that globs and policies are matched against: namespace.table, without
+// quotes.
 func policyName(ident table.Identifier) string { return strings.Join(ident, ".") }
 
-// forStep returns the target of one of the job's steps.
+// forStep returns a copy of the target for one step of a job, with the step's own configuration if the job has one. If
+// the command names the step, the step is enabled regardless of the policy. With --all, a table that has opted out of
+// the step stays disabled.
 func (t Target) forStep(op Operation, j Job) Target {
 	if cfg := j.Configs[op.Traits().Name]; cfg != nil {
 		r := *t.Runner
@@ -104,16 +116,18 @@ func (t Target) forStep(op Operation, j Job) Target {
 	return t
 }
 
-// optOut describes the table's own setting that disables a step, or returns "".
+// optOut describes the table property or tables entry that disables a step for this table in particular. It returns ""
+// if there is none.
 func (t Target) optOut(op Operation) string {
 	return t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), op.Traits().Name)
 }
 
-// IsScheduled reports whether the step is a part of the run command, and may leave work for a later run.
+// IsScheduled reports whether the step is part of a scheduled run (compactor run), rather than named by its own
+// command. A scheduled step may leave work for a later run.
 func (t Target) IsScheduled() bool { return !t.explicit }
 
-// ValidateProperties checks the table properties that a section of the policy depends on, or all of them
-// for "". The error wraps ErrUsage. See [config.Config.CheckTable].
+// ValidateProperties returns an error that wraps ErrUsage if a table property is invalid that a section of the policy,
+// such as "expire", depends on. An empty section checks all properties. See [config.Config.CheckTable].
 func (t Target) ValidateProperties(section string) error {
 	if err := t.Runner.Config.CheckTable(policyName(t.Table.Identifier()), t.Table.Properties(), section); err != nil {
 		return outcome.Mark(outcome.ErrUsage, err)
@@ -121,7 +135,8 @@ func (t Target) ValidateProperties(section string) error {
 	return nil
 }
 
-// IsSet reports whether a key of the policy was set explicitly. See [config.Config.IsSet].
+// IsSet reports whether a key of the policy, such as "expire.use_trash", was set explicitly rather than left at its
+// default. See [config.Config.IsSet].
 func (t Target) IsSet(key string) bool {
 	return t.Runner.Config.IsSet(policyName(t.Table.Identifier()), t.Table.Properties(), key)
 }
@@ -150,8 +165,8 @@ func (t Target) warnAboutProperties() {
 // policyView returns the table on the policy's branch, which may not exist.
 func (t Target) policyView() *table.Table { return branchview.Table(t.Table, t.Policy.Branch) }
 
-// OnBranch returns the target with a view of the named branch. If there is no such branch, the error
-// wraps ErrUsage, and LacksBranch reports it.
+// OnBranch returns a copy of the target whose table has the head of the named branch as its current snapshot. If the
+// name is not a branch, the error wraps ErrUsage. LacksBranch tells a missing branch from a tag.
 func (t Target) OnBranch(name string) (Target, error) {
 	view, err := branchview.Select(t.Table, name)
 	if err != nil {
@@ -161,7 +176,7 @@ func (t Target) OnBranch(name string) (Target, error) {
 	return t, nil
 }
 
-// branchError is a name that is not a branch of the table.
+// branchError is the error of OnBranch for a name that is not a branch of the table. It wraps ErrUsage.
 type branchError struct {
 	message    string
 	limitation outcome.Limitation // empty if the name is a tag
@@ -170,7 +185,8 @@ type branchError struct {
 func (e *branchError) Error() string { return e.message }
 func (e *branchError) Unwrap() error { return outcome.ErrUsage }
 
-// LacksBranch reports whether err means that the table has no ref with the name of a branch.
+// LacksBranch reports whether err is an error of OnBranch for a branch that does not exist. It returns false if the
+// name belongs to a tag.
 func LacksBranch(err error) bool {
 	missing, ok := errors.AsType[*branchError](err)
 	return ok && missing.limitation == outcome.LimitationNoBranch

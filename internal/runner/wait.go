@@ -16,15 +16,18 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// A scheduled step waits, without an error, if it has work but must not commit. Only the operator can end some of these
-// waits, and short ones can recur in every run. The step therefore fails once its work has been due for too long,
-// and still commits nothing. docs/adr/0041-a-long-wait-becomes-loud.md has the design.
+// A scheduled step that has work but must not commit postpones the work, without an error. This file calls that a wait.
+// Only the operator can end some waits, and short waits can recur in every run, so either kind could leave a table
+// unmaintained without anyone noticing. The step therefore fails once its work has been due for too long, although it
+// still commits nothing. docs/adr/0041-a-long-wait-becomes-loud.md has the design.
 
-// How long work may be due before its wait fails the step.
+// How long due work may stay postponed before the step fails.
 const (
-	// maxWait is the usual limit. It is as long as a single audit can postpone a step.
+	// maxWait is the usual limit on postponed work. It is the longest time for which a single write-audit-publish job
+	// can postpone a step.
 	maxWait = history.MaxJobDuration
-	// maxCommitWait is for a commit that the catalog lacks. The table's next write ends that wait, and may be weekly.
+	// maxCommitWait is the limit on work that is postponed because storage has a commit that the catalog lacks. The
+	// table's next write ends that wait, and some tables are written only weekly.
 	maxCommitWait = 14 * 24 * time.Hour
 )
 
@@ -32,21 +35,26 @@ const (
 // writers also let this many accumulate (commit.manifest.min-count-to-merge).
 const minCostlyManifests = 100
 
-// WorkFinder is an Operation that can plan a snapshot on which it will not work.
+// WorkFinder is an Operation that can tell whether a snapshot needs the step, without doing the work. The runner uses
+// it to find out whether postponed work was already due days ago, and whether main needs work while the step works on
+// another branch.
 type WorkFinder interface {
-	// HasWork reports whether the current snapshot of t.Table needs the step, as of the given time. It reads only manifests.
+	// HasWork reports whether the current snapshot of t.Table needs the step, as of the given time. It reads only
+	// manifests.
 	HasWork(ctx context.Context, t Target, now time.Time) (bool, error)
 }
 
-// wait is the reason why a step leaves its work undone.
+// wait describes why a step's due work is postponed, and how long that may last before the step fails.
 type wait struct {
-	reason        string // including what ends the wait
-	overdueAdvice string // added to the reason once the wait has lasted too long
-	endsByItself  bool
-	limit         time.Duration
+	reason        string        // for the report, including what ends the wait
+	overdueAdvice string        // added to the reason once the wait has lasted too long
+	endsByItself  bool          // false if only the operator can end the wait
+	limit         time.Duration // how long the work may be due before the step fails
 }
 
-// waitOf returns the wait that err, which has the given limitation, reports. ok is false for any other limitation.
+// waitOf reports whether the limitation that a step has met only postpones its work, and if so, describes the wait.
+// Three limitations do: an unpublished branch, replication lag, and a commit that the catalog lacks. reason and err are
+// the step's reason and error.
 func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok bool) {
 	switch limitation {
 	case outcome.LimitationUnpublishedBranch:
@@ -69,12 +77,15 @@ func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok
 	}
 }
 
-// waitHint is the record of a wait that every run has met.
+// waitHint is the hint's entry for a step whose work is postponed. Since is when a run first postponed the work. The
+// entry is removed when a run finds that the wait is over.
 type waitHint struct {
 	Since time.Time `json:"since"`
 }
 
-// reportWait adds a wait to the result of a step. It returns an error if the wait has lasted too long.
+// reportWait adds to a step's result that its work is postponed for the reason in w. If the work has been due for
+// longer than w.limit, it also returns an error, so that the operator notices: ErrSkipped, or ErrPartial if the step
+// did other work. A merge of only a few manifests is not reported.
 func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w wait) (result.Step, error) {
 	if isMinorWork(rep) {
 		return rep, nil
@@ -96,7 +107,8 @@ func (t Target) reportWait(ctx context.Context, op Operation, rep result.Step, w
 	return rep, fmt.Errorf("%s: %w", rep.Reason, outcome.ErrPartial)
 }
 
-// isMinorWork reports whether a step would only merge a few manifests. Queries hardly notice them, so that can wait forever.
+// isMinorWork reports whether a step's only work is to merge fewer than minCostlyManifests manifests. Queries hardly
+// notice so few, so that work can stay postponed forever.
 func isMinorWork(rep result.Step) bool {
 	if rep.Manifests == nil {
 		return false
@@ -108,8 +120,16 @@ func isMinorWork(rep result.Step) bool {
 	return mergeable < minCostlyManifests
 }
 
-// isOverdue reports whether the hint or the table's history shows that the work has been due for w.limit. Old work does
-// not count against a wait that ends by itself, because a first or a weekly run may meet an audit by chance.
+// isOverdue reports whether a step's postponed work has been due for longer than w.limit. There are two sources of
+// evidence. The hint records since when runs have postponed the work. The table's history shows whether the snapshot of
+// w.limit ago already needed the step.
+//
+// The history is not used for a wait that ends by itself, because a first or a weekly run may find old work and meet an
+// audit by chance.
+//
+// For example, with the usual limit of 79 hours, a run on Friday at 12:00 looks back to Tuesday at 05:00. The work is
+// overdue if the hint's wait began before then, or if the snapshot that was current then had work. A compaction since
+// that time makes the work new, and it is not overdue.
 func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
 	cutoff := time.Now().Add(-w.limit)
 	if since, isKnown := t.waitingSince(op); isKnown && since.Before(cutoff) {
@@ -120,6 +140,8 @@ func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
 	if w.endsByItself || !canPlan {
 		return false
 	}
+
+	// Walk back to the snapshot that was current at the cutoff, and plan it as of that time.
 	view := t.viewOfWait(op)
 	for s := range history.Ancestry(view.Metadata(), view.CurrentSnapshot()) {
 		if s.TimestampMs <= cutoff.UnixMilli() {
@@ -137,8 +159,8 @@ func (t Target) isOverdue(ctx context.Context, op Operation, w wait) bool {
 	return false
 }
 
-// waitingSince returns when a step began to wait, according to the hint. isKnown is false if the hint has no
-// plausible time, or if someone has done the work since then.
+// waitingSince returns when runs began to postpone a step's work, according to the hint. isKnown is false if the hint
+// has no plausible time, or if the table's history shows that someone has done the work since then.
 func (t Target) waitingSince(op Operation) (since time.Time, isKnown bool) {
 	if t.hint == nil {
 		return since, false
@@ -160,14 +182,16 @@ func (t Target) waitingSince(op Operation) (since time.Time, isKnown bool) {
 	return first.Since, true
 }
 
-// restartsWait reports whether a snapshot has done the work of a waiting step, so that any work that is due now is new.
-// That is the step's own commit, as from a command by hand, or any tool's compaction of the branch that the step rewrites.
+// restartsWait reports whether snapshot s has done the postponed work of a step, so that any work that is due now is
+// new and its wait starts over. That is true for a commit of the same step, for example from a command run by hand. For
+// a step that follows the policy's branch, it is also true for a compaction by any tool.
 func restartsWait(op Operation, s *table.Snapshot) bool {
 	isCompaction := history.Count(s, "deleted-data-files") > 0 && history.PreservesRows(s.Summary)
 	return history.StepOf(s) == op.Traits().Name || (isCompaction && op.Traits().FollowsBranch)
 }
 
-// viewOfWait returns the branch that has the step's postponed work.
+// viewOfWait returns the table on the branch whose work is postponed. That is the branch that the step works on, or
+// main if the table's branch setting keeps compaction from reaching main (see MainNeglected).
 func (t Target) viewOfWait(op Operation) *table.Table {
 	if t.MainNeglected() != "" {
 		return branchview.Main(t.Table)
@@ -175,8 +199,12 @@ func (t Target) viewOfWait(op Operation) *table.Table {
 	return t.viewFor(op)
 }
 
-// MainNeglected explains why compaction cannot reach main, if the table's own setting selects a branch whose compactions are
-// not published. Otherwise it returns "". A branch in the flags or the defaults defines the job, which then ignores main.
+// MainNeglected returns a message for the operator if compaction never reaches main, and "" otherwise. That happens if
+// the table's own branch setting selects a branch whose compactions are not published: the branch does not exist, has
+// diverged from main, or was replaced before it was published.
+//
+// A branch that comes from a flag or from the policy's defaults is not reported, because such a job is meant to ignore
+// main.
 func (t Target) MainNeglected() string {
 	main := branchview.Main(t.Table)
 	branch := t.policyView()
@@ -205,7 +233,9 @@ func (t Target) MainNeglected() string {
 		setting, branchview.Name(branch), state, otherRemedy)
 }
 
-// reportNeglectedMain adds a wait to the result of a step that has followed the policy's branch, if main needs it too.
+// reportNeglectedMain checks whether main needs a step that has just run on the policy's branch, while that branch
+// cannot reach main (see MainNeglected). If so, it adds the work on main to rep as postponed, which fails the step once
+// it has lasted too long. Otherwise it returns rep unchanged, unless main cannot be planned.
 func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep result.Step) (result.Step, error) {
 	finder, canPlan := op.(WorkFinder)
 	if !canPlan {
@@ -229,7 +259,8 @@ func (t Target) reportNeglectedMain(ctx context.Context, op Operation, rep resul
 	return t.reportWait(ctx, op, rep, wait{reason: reason, limit: maxWait})
 }
 
-// rememberWait records in the hint when a step began to wait, or that it no longer does.
+// rememberWait records in the hint that a step's work is postponed, or removes that record if isWaiting is false. A
+// wait that is already known keeps its start time.
 func (t Target) rememberWait(op Operation, isWaiting bool) {
 	h, step := t.hint, op.Traits().Name
 	_, isRecorded := h.Waits[step]
