@@ -2,9 +2,9 @@ package gc
 
 import "sync/atomic"
 
-// Budget limits the number of files deleted across all tables of a run. It counts attempted
-// deletes, whether or not they succeed, except when a step removes its own uncommitted files. A nil
-// budget is unlimited. A Budget is safe for concurrent use.
+// Budget limits the number of files that a run deletes across all tables. Every attempted delete counts, whether or not
+// it succeeds. A step's removal of its own uncommitted files does not count. A nil Budget is unlimited. A Budget is
+// safe for concurrent use.
 type Budget struct {
 	limit     int
 	remaining atomic.Int64
@@ -25,7 +25,8 @@ func (b *Budget) available(n int) int {
 	return min(n, int(b.remaining.Load()))
 }
 
-// Reserve deducts up to n deletes from the budget and returns the number deducted.
+// Reserve deducts up to n deletes from the budget, and returns how many the caller may now attempt. The result is less
+// than n if the budget runs out.
 func (b *Budget) Reserve(n int) int {
 	if b == nil {
 		return n
@@ -50,7 +51,8 @@ func (b *Budget) Limit() int {
 	return b.limit
 }
 
-// refund returns n reserved deletes that were interrupted and will be attempted again.
+// refund gives n reserved deletes back to the budget, because they were interrupted or never sent. A later attempt
+// reserves them again.
 func (b *Budget) refund(n int) {
 	if b != nil {
 		b.remaining.Add(int64(n))

@@ -25,44 +25,54 @@ import (
 type CleanupOptions struct {
 	DeleteOptions
 
-	// UseTrash is the operator's explicit choice, which overrides the GracePeriod of this run and of the runs that it
-	// resumes. If it is true, a file that the trash cannot hold is kept. If it is nil, that file is deleted at once.
+	// UseTrash is the operator's explicit choice for or against the trash, or nil if there is none.
+	//
+	//   - nil: GracePeriod decides. A file that the trash cannot hold is deleted at once.
+	//   - true: the trash is used even if GracePeriod is zero. A file that the trash cannot hold is kept.
+	//   - false: files are deleted at once, even those for which an earlier run has recorded a grace period.
 	UseTrash *bool
-	// IsOutOfTime, if not nil, reports whether the files that are not in the trash yet must wait for the next run.
+	// IsOutOfTime, if not nil, reports whether the run's time is up. A sweep then stops moving files to the trash, and
+	// leaves the rest to the next run.
 	IsOutOfTime func() bool
-	// Batch is the number of manifest entries that one pass examines. Zero means one million.
+	// Batch is how many entries of expired manifests a sweep holds in memory at a time. A larger expiration reads the
+	// retained manifests once for each such batch. Zero means one million.
 	Batch int64
-	// DryRun is true if the result of Predict is reported, which justifies further requests.
+	// DryRun is true if the result of Predict is shown to the operator. Predict then sends more requests to make its
+	// counts exact. The trash is tested without writing to it.
 	DryRun bool
 }
 
-// Cleanup deletes the files that compactor's own expirations have made unreachable, and no others. A step calls:
+// Cleanup deletes the files that compactor's own expirations have made unreachable, and no others.
 //
-//  1. Resume and Validate, for the pending deletes that earlier runs have recorded and not finished.
+// Before each commit, it stores a pending delete in the table's cleanup record, _compactor/cleanup.json. A pending
+// delete lists the snapshots that the commit expires, so that a later run can finish deleting their files after a
+// crash. An expiration calls:
+//
+//  1. Resume and Validate, to take over the pending deletes that earlier runs have not finished.
 //  2. CheckOwnership, Predict and CheckTrash, before anything changes.
 //  3. Record before the commit, and Confirm or Abandon after it.
-//  4. Sweep.
-//  5. Close.
+//  4. Sweep, to delete the files.
+//  5. Close, to remove the finished pending deletes from the record.
 //
-// If the record cannot be written, all of this still works, and the files that an interruption leaves wait for
-// orphan removal. A Cleanup is not safe for concurrent use.
+// If the record cannot be written, all of this still works, and the files that an interruption leaves wait for orphan
+// removal. A Cleanup is not safe for concurrent use.
 type Cleanup struct {
 	owner *ownership.Checker
 	opts  CleanupOptions
 	log   zerolog.Logger
 
-	intent    *pendingDelete   // recorded, but not yet confirmed
-	due       []*pendingDelete // for the next sweep
-	obsolete  []*pendingDelete // to be removed from the record
-	outside   map[string]bool  // the recorded files that wait for the operator's permission
-	recordErr error            // of the latest update of the record
+	intent    *pendingDelete   // recorded for this run's commit, which is not yet confirmed
+	due       []*pendingDelete // the work of the next Sweep
+	obsolete  []*pendingDelete // finished, abandoned or invalid; to be removed from the record
+	outside   map[string]bool  // recorded dead files in locations that the operator has not yet permitted
+	recordErr error            // why the latest update of the record failed, or nil
 
-	verdict   ownership.Verdict
-	guests    []ownership.Guest
-	predicted *reachability // what Predict has read, until the next sweep takes it over
+	verdict   ownership.Verdict // set by CheckOwnership
+	guests    []ownership.Guest // other tables that write to the table's location
+	predicted *reachability     // what Predict has read, until the next sweep takes it over
 	trash     *trash.Trash
 
-	swept  result.FileSweep
+	swept  result.FileSweep // the counts of all sweeps so far
 	notes  []string
 	advice OutsideAdvice
 }
@@ -78,19 +88,22 @@ func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) 
 	return &Cleanup{owner: owner, opts: o, log: log, outside: map[string]bool{}}
 }
 
-// Notes explains why files are kept, or are deleted although the options ask for the trash.
+// Notes returns messages for the step's report. They explain why files were kept, or why files were deleted at once
+// although the options ask for the trash.
 func (c *Cleanup) Notes() []string { return c.notes }
 
-// Advice covers the files that this run or an earlier one has kept because they are out of scope.
+// Advice tells the operator how to permit deleting the dead files that were kept because they are outside the table's
+// directories. It covers the files of this run and of earlier runs, and is zero if there are none.
 func (c *Cleanup) Advice() OutsideAdvice { return c.advice }
 
+// note adds a message to Notes, unless it is already there.
 func (c *Cleanup) note(text string) {
 	if !slices.Contains(c.notes, text) {
 		c.notes = append(c.notes, text)
 	}
 }
 
-// Unfinished counts the snapshots whose files the next Sweep deletes.
+// Unfinished returns the number of expired snapshots whose files the next Sweep will delete.
 func (c *Cleanup) Unfinished() (snapshots int) {
 	for _, r := range c.due {
 		snapshots += len(r.Snapshots)
@@ -101,9 +114,12 @@ func (c *Cleanup) Unfinished() (snapshots int) {
 // IsPending reports whether the next Sweep has work.
 func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
 
-// Resume reads the record, and adds the pending deletes that are due to Unfinished. It only reads. Without a record, it
-// sends one request. isExpiring says whether the step will expire more snapshots, and so sweep in any case.
-// If the record cannot be read, Notes says so, because leftover files are harmless.
+// Resume reads the table's cleanup record, and queues for the next Sweep the deletes that earlier runs have not
+// finished. It only reads, and sends one request if there is no record. If the record cannot be read, Resume only adds
+// a note, because leftover files are harmless.
+//
+// isExpiring says whether the step will expire more snapshots, and so will sweep in any case. If it is false, Resume
+// omits the work whose files were kept for a metadata file that still exists and that another catalog may use.
 func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
 	c.due = nil
 	files, err := tableio.Open(ctx, tbl)
@@ -117,15 +133,20 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	}
 
 	for _, r := range pending {
+		// Tables that share a location also share the record.
 		if r.TableUUID != catalog.IdentityOf(tbl).UUID() {
 			continue
 		}
+
+		// Files that are all still out of scope cannot be deleted. They only need advice for the operator.
 		if len(r.Outside) > 0 && !slices.ContainsFunc(r.Outside, func(path string) bool { return files.CheckScope(path) == nil }) {
 			for _, path := range r.Outside {
 				c.outside[path] = true
 			}
 			continue
 		}
+
+		// While an unresolved version exists, another sweep would only keep the same files again.
 		if len(r.KeptFor) > 0 && !isExpiring {
 			if remaining, err := filterExisting(ctx, files, r.KeptFor); err == nil && len(remaining) > 0 {
 				c.note("kept expired files for " + remaining[0] + ": " + ownership.UnresolvedReason(tbl, remaining))
@@ -138,17 +159,22 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	c.adviseOutside(ctx, tbl, nil)
 }
 
+// noteUnresumed tells the operator that err has prevented this run from finishing the deletes of earlier expirations.
 func (c *Cleanup) noteUnresumed(err error) {
 	c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
 }
 
-// Validate compares the resumed pending deletes with the table, and takes those that it cannot confirm out of Unfinished.
-// It only reads, and must precede Predict and Sweep.
+// Validate checks the unfinished deletes that Resume has queued against the current table, because the cleanup record
+// is untrusted. It drops an entry whose commit did not apply or has lost a ref, or that names live files. Close later
+// removes such an entry from the record. An entry that cannot be checked stays in the record for a later run.
+//
+// Validate only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
 	if len(c.due) == 0 {
 		return nil
 	}
-	current, err := c.owner.Reload(ctx) // It must be newer than the record.
+	// Load the table after the record was read. An older version could predate a commit that the record describes.
+	current, err := c.owner.Reload(ctx)
 	if err != nil {
 		return err
 	}
@@ -173,7 +199,10 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 	return nil
 }
 
-// CheckOwnership returns ErrSkipped unless the step may delete files and, if commits is true, commit first.
+// CheckOwnership returns ErrSkipped if another catalog entry or system controls the files of tbl, or if compactor may
+// not delete files in tbl's location. commits says whether the step will also commit, which needs further checks.
+//
+// It also finds the other tables and metadata files that may need some of the files, which Predict and Sweep then keep.
 func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits bool) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -199,8 +228,12 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 	return nil
 }
 
-// Predict counts and lists the files that Sweep would delete after the expiring snapshots are removed from tbl.
-// simulated is that result. It only reads, and fails wherever the sweep would fail to read.
+// Predict counts and lists the files that Sweep would delete once the expiring snapshots are removed from tbl.
+// simulated is an in-memory copy of tbl without those snapshots. The result includes the files that earlier runs have
+// left.
+//
+// Predict only reads. It fails on any manifest that Sweep could not read either, so that the caller can stop before the
+// commit.
 func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expiring []table.Snapshot) (files result.FileSweep, _ error) {
 	pending := slices.Clone(c.due)
 	if len(expiring) > 0 {
@@ -220,8 +253,9 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 	return files, err
 }
 
-// Record notes the intent to delete the files of the expiring snapshots, before the commit that removes them from
-// base is sent. It replaces the intent of an earlier attempt.
+// Record stores the intent to delete the files of the expiring snapshots, so that a later run can finish the work after
+// a crash. Call it before sending the commit that removes the snapshots from base. It replaces the intent of an earlier
+// commit attempt. A failure to store the intent does not stop the expiration.
 func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []table.Snapshot) {
 	c.Abandon()
 	if len(expiring) > 0 {
@@ -230,8 +264,11 @@ func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []tabl
 	}
 }
 
-// Disclaim takes the place of Record before a commit that keeps the files of the expiring snapshots. A killed
-// run may have recorded the same snapshots, and the commit would then pass for its own.
+// Disclaim ensures that no later run deletes the files of the expiring snapshots. Call it instead of Record before a
+// commit that must keep those files, as with --keep-files. After an error, the commit must not be sent.
+//
+// It removes from the cleanup record every entry that lists one of the snapshots. A run that was killed before its
+// commit may have left such an entry. A later run would take this commit for the killed run's, and delete the files.
 func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []table.Snapshot) error {
 	_, pending, err := readPendingDeletes(ctx, base)
 	if err == nil {
@@ -243,7 +280,9 @@ func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []ta
 	return nil
 }
 
-// Abandon withdraws the recorded intent, because its commit has failed or has lost a ref.
+// Abandon withdraws the intent that Record has stored, so that no sweep deletes its files. Call it if the commit has
+// failed, or has dropped a branch or tag that was created concurrently. The next update of the cleanup record, such as
+// Close, removes the entry.
 func (c *Cleanup) Abandon() {
 	if c.intent != nil {
 		c.obsolete = append(c.obsolete, c.intent)
@@ -251,7 +290,8 @@ func (c *Cleanup) Abandon() {
 	}
 }
 
-// Confirm adds the recorded intent to Unfinished. Its commit must have applied and passed CheckLostRefs.
+// Confirm marks the intent that Record has stored as committed, and queues its files for the next Sweep. Call it only
+// after the commit has applied and CheckLostRefs has passed. It does nothing if there is no such intent.
 func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
 	if r := c.intent; r != nil {
 		c.intent = nil
@@ -261,8 +301,9 @@ func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
 	}
 }
 
-// Sweep deletes the files of the Unfinished snapshots. Running out of budget or time is not an error. It returns the counts
-// of all sweeps so far, also with an error. It needs no claim, because later commits build only on retained snapshots.
+// Sweep deletes the files of the expired snapshots that Resume and Confirm have queued, or moves them to the trash.
+// Running out of budget or time is not an error: the next run continues. Sweep returns the total counts of all calls so
+// far, also with an error. It needs no claim, because later commits build only on retained snapshots.
 func (c *Cleanup) Sweep(ctx context.Context) (result.FileSweep, error) {
 	err := c.sweep(ctx)
 	if len(c.due) > 0 && c.recordErr != nil {
@@ -271,13 +312,16 @@ func (c *Cleanup) Sweep(ctx context.Context) (result.FileSweep, error) {
 	return c.swept, err
 }
 
+// sweep does the work of Sweep, and adds the counts to c.swept. It empties the queue of pending deletes only if no file
+// is left to delete.
 func (c *Cleanup) sweep(ctx context.Context) error {
 	current, err := c.owner.Reload(ctx)
 	if err != nil {
 		return err
 	}
 
-	// A commit that was in progress during the first check has been decided by now.
+	// An unresolved version may have been a commit in progress. That commit has succeeded or failed by now, so check
+	// again.
 	if len(c.verdict.Unresolved) > 0 {
 		if err := c.CheckOwnership(ctx, current, false); err != nil {
 			return err
@@ -311,7 +355,8 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 		return err
 	}
 
-	// Files that were kept for an unresolved version are swept again once it is settled.
+	// The pending deletes are finished, unless files were kept for an unresolved version. In that case they stay in the
+	// record, and a later run sweeps them again.
 	c.due = nil
 	if !s.hasKeptUnresolved {
 		c.obsolete = append(c.obsolete, ready...)
@@ -324,15 +369,18 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	return nil
 }
 
-// adviseOutside notes how to delete the files that are out of scope: the recorded ones, and those that a sweep has found.
+// adviseOutside sets the result of Advice, which tells the operator how to permit deleting dead files outside the
+// table's directories. It covers the files in found, which a sweep has just kept, and those that the cleanup record
+// lists.
 func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []string) {
 	if files := slices.AppendSeq(slices.Clone(found), maps.Keys(c.outside)); len(files) > 0 {
 		c.advice = newOutsideAdvice(ctx, c.owner, tbl, files)
 	}
 }
 
-// recordOutside remembers the files that a sweep has found out of scope, because no manifest leads to them
-// once the operator follows the advice.
+// recordOutside stores in the cleanup record the dead files that s has kept because they are outside the table's
+// directories. A later run can then delete them, once the operator has permitted their location. By that time, the
+// manifests that led to the files are gone.
 func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
 	for _, path := range s.outside {
@@ -350,14 +398,16 @@ func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	}
 }
 
-// Close removes the finished and abandoned pending deletes from the record, even if ctx is done. A dry run must not call it.
+// Close removes the finished, abandoned and invalid entries from the table's cleanup record, even if ctx is done. A dry
+// run must not call it, because it writes.
 func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 	c.save(ctx, tbl)
 }
 
-// save stores pending deletes in the record and removes the obsolete ones. It records nothing if no sweep may delete files.
+// save writes pending to the table's cleanup record, and removes the entries in c.obsolete from it. A failure is only
+// logged and kept in c.recordErr, because the record is optional. save does nothing if the catalog forbids deletes.
 func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendingDelete) {
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return

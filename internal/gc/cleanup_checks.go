@@ -13,8 +13,9 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// AuditHeads returns ErrIntegrity if a ref that outlives the expiring snapshots has provably lost manifests. Only older
-// snapshots still reference their files, so the sweep would delete them.
+// AuditHeads checks, before the given snapshots expire, that the manifest list of each remaining branch and tag is
+// complete. It returns ErrIntegrity if such a list has provably lost manifests. Only older snapshots still reference
+// the files of those manifests, so the expiration would delete files that should be live.
 func AuditHeads(ctx context.Context, tbl *table.Table, snapshots []table.Snapshot) error {
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {

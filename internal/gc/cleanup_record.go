@@ -20,36 +20,56 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// maxOutsideFiles limits the files out of scope that the record lists, to about 4 MiB.
+// maxOutsideFiles is the most paths that the cleanup record lists of dead files that were kept because they are outside
+// the table's directories. That many paths take about 4 MiB.
 const maxOutsideFiles = 25_000
 
-// pendingDelete is an entry of the cleanup record: the snapshots that one of compactor's commits removes, with the
-// intent to delete their files. It is written before the commit, confirmed after it, and removed after the sweep.
+// pendingDelete is the intent to delete the files of the snapshots that one of compactor's commits expires. It is an
+// entry of the cleanup record, _compactor/cleanup.json, from which a later run finishes an interrupted expiration.
 //
-// The record is untrusted. It names the manifest lists from which a sweep starts, and Sweep decides what is dead.
+// For example, metadata file v7 has the snapshots S1 to S6, and a run expires S1 and S2:
+//
+//  1. Cleanup.Record stores an entry with the Snapshots S1 and S2, and with UnconfirmedOn set to v7.
+//  2. The commit creates v8, which has S3 to S6.
+//  3. Cleanup.Confirm clears UnconfirmedOn, once CheckLostRefs has passed.
+//  4. Cleanup.Sweep deletes the files that only S1 and S2 reference.
+//  5. Cleanup.Close removes the entry.
+//
+// If the run is killed, the next run finds the entry:
+//
+//   - After 1, the table still has S1 and S2, so the entry is discarded.
+//   - After 2, the entry is swept only if the metadata log shows that one commit since v7 has removed exactly S1 and
+//     S2, and has lost no ref. Otherwise it is discarded, and the files are left to orphan removal.
+//   - After 3, or during 4, the entry is swept. The files that are already gone are skipped.
+//
+// The record is untrusted. It only names the manifest lists from which a sweep starts, and Sweep decides what is dead.
 type pendingDelete struct {
 	ID        string `json:"id"`
 	TableUUID string `json:"table-uuid"` // Tables can share a location.
 
-	Snapshots  []recordedSnapshot `json:"snapshots"`
-	Statistics []string           `json:"statistics,omitempty"`
-	// Boundary holds the first and last snapshots of each stretch of history that the commit retains. It does not
-	// give up their files, even if an expiration that keeps its files removes them before the sweep.
+	Snapshots  []recordedSnapshot `json:"snapshots"`            // the snapshots that the commit expires
+	Statistics []string           `json:"statistics,omitempty"` // their statistics files
+	// Boundary holds the first and last snapshots of each stretch of history that the commit retains, such as S3 and S6
+	// if S3 to S6 remain. A sweep keeps their files even if they are no longer in the table, because another expiration
+	// may have removed them with the intent to keep their files.
 	Boundary []recordedSnapshot `json:"boundary,omitempty"`
-	// Outside takes the place of the snapshots after a sweep. It lists their dead files that were out of scope.
+	// Outside lists dead files that a sweep had to keep because they are outside the table's directories. They wait
+	// until the operator permits their location. An entry with such files has no snapshots.
 	Outside []string `json:"outside,omitempty"`
 
-	// UnconfirmedOn is the metadata file that the commit builds on, until it is known to have applied and lost no ref.
+	// UnconfirmedOn is the metadata file that the commit builds on. It is cleared once the commit is known to have
+	// applied without losing a branch or tag. No file may be deleted before then.
 	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
 	// GracePeriod is how long the files must remain restorable.
 	GracePeriod time.Duration `json:"grace-period-ns,omitempty"`
-	// KeptFor names the unresolved metadata files for which the last sweep has kept files.
+	// KeptFor names the metadata files that another catalog may use, if the last sweep has kept files because of them.
 	KeptFor []string `json:"kept-for,omitempty"`
 
-	isResumed bool // an earlier run has written it
+	isResumed bool // the entry was read from the record, not created by this run
 }
 
-// recordedSnapshot is as much of a snapshot as a sweep needs.
+// recordedSnapshot is a snapshot as the cleanup record stores it, with only the fields that are needed to find its
+// files.
 type recordedSnapshot struct {
 	ID           int64    `json:"snapshot-id"`
 	ParentID     *int64   `json:"parent-snapshot-id,omitempty"`
@@ -57,11 +77,13 @@ type recordedSnapshot struct {
 	Manifests    []string `json:"manifests,omitempty"` // Format version 1 allows this instead of a manifest list.
 }
 
-// newPendingDelete describes a commit that removes the expiring snapshots from base.
+// newPendingDelete returns the unconfirmed entry of the cleanup record for a commit that removes the expiring snapshots
+// from base. gracePeriod is how long their files must stay in the trash.
 func newPendingDelete(base *table.Table, expiring []table.Snapshot, gracePeriod time.Duration) *pendingDelete {
 	meta := base.Metadata()
 	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(base).UUID(), UnconfirmedOn: base.MetadataLocation(), GracePeriod: gracePeriod}
 
+	// A retained snapshot is on the boundary if it lacks a retained parent or a retained child, or if a child expires.
 	expires := history.IDSet(history.IDs(expiring))
 	present := history.IDSet(history.IDs(meta.Snapshots()))
 	hasRetainedChild := map[int64]bool{}
@@ -92,6 +114,8 @@ func newPendingDelete(base *table.Table, expiring []table.Snapshot, gracePeriod 
 	return r
 }
 
+// tableSnapshots converts the snapshots of the cleanup record to the type that manifest readers accept. Only the IDs
+// and the locations of the manifests are set.
 func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
 	snapshots := make([]table.Snapshot, len(recorded))
 	for i, s := range recorded {
@@ -100,13 +124,14 @@ func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
 	return snapshots
 }
 
-// hasAny reports whether d has one of the snapshots with the given IDs.
+// hasAny reports whether one of the snapshots that d expires has one of the given IDs.
 func (d *pendingDelete) hasAny(ids []int64) bool {
 	set := history.IDSet(ids)
 	return slices.ContainsFunc(d.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
 }
 
-// readPendingDeletes returns the entries of the cleanup record in tbl's location. An invalid record has none.
+// readPendingDeletes returns the cleanup record in tbl's location, and its entries. They can include the entries of
+// other tables in that location. A record that is missing or cannot be decoded has no entries, and is not an error.
 func readPendingDeletes(ctx context.Context, tbl *table.Table) (records.Record, []*pendingDelete, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -121,7 +146,9 @@ func readPendingDeletes(ctx context.Context, tbl *table.Table) (records.Record, 
 	return record, slices.DeleteFunc(pending, func(r *pendingDelete) bool { return r == nil }), err
 }
 
-// updatePendingDeletes stores and removes entries. It reads the record again, so that it keeps those of concurrent runs.
+// updatePendingDeletes adds or replaces the entries in stored, and deletes the entries in removed, in tbl's cleanup
+// record. It reads the record again first, so that it keeps the entries of concurrent runs. It deletes a record that
+// becomes empty.
 func updatePendingDeletes(ctx context.Context, tbl *table.Table, stored, removed []*pendingDelete) error {
 	changed := slices.Concat(stored, removed)
 	if len(changed) == 0 {
@@ -145,8 +172,9 @@ func updatePendingDeletes(ctx context.Context, tbl *table.Table, stored, removed
 	}
 }
 
-// confirmDead returns the recorded files that the table does not reference. In the table's location, they must also be
-// of a kind that Iceberg writes.
+// confirmDead returns those of the recorded paths that are safe to delete. The paths come from the cleanup record,
+// which anyone who can write to the table can forge. It therefore drops the files that current references, and the
+// files in the table's location that lack the extension of an Iceberg file. It modifies recorded.
 func confirmDead(ctx context.Context, current *table.Table, recorded []string) ([]string, error) {
 	if len(recorded) == 0 {
 		return nil, nil
@@ -160,12 +188,18 @@ func confirmDead(ctx context.Context, current *table.Table, recorded []string) (
 	}), nil
 }
 
-// isValid reports whether a recorded pending delete can be swept. It is false for good if the commit did not apply, has
-// lost a ref, or if the pending delete names corrupt manifests or live files. retained are all snapshots of current.
+// isValid reports whether the files of d, which was read from the untrusted cleanup record, may be swept. retained are
+// all snapshots of current. It also drops from d any statistics file that lacks the extension of an Iceberg file.
+//
+// The result is false if d's commit did not apply or has lost a ref, or if d names corrupt manifests or live files. The
+// caller then discards d. An error means that the check could not be completed, and can be repeated later.
 func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
+	// An entry that only lists files by name is checked later, by confirmDead.
 	if len(d.Snapshots)+len(d.Statistics) == 0 {
 		return len(d.Outside) > 0, nil
 	}
+
+	// The commit must have applied: its snapshots are gone, and either its run or the metadata log confirms it.
 	if len(d.Snapshots) == 0 || d.hasAny(history.IDs(retained)) {
 		return false, nil
 	}
@@ -195,7 +229,8 @@ func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retai
 		named.markVisited(path)
 	}
 
-	// A sweep compares these files only with the table's metadata, so none of them may be a live data or delete file.
+	// A sweep compares these files only with the table's metadata, not with its manifest entries. A forged record could
+	// therefore have a live data or delete file deleted by presenting it as, say, a statistics file.
 	var isForged atomic.Bool
 	err = visitEntries(ctx, manifest.Reader{Storage: files}.PathsOnly(), retained, func(e iceberg.ManifestEntry) {
 		if named.visited[tablepath.Parse(e.DataFile().FilePath()).Hash()] {
@@ -205,8 +240,10 @@ func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retai
 	return err == nil && !isForged.Load(), err
 }
 
-// isInMetadataLog reports whether the log shows one commit that has removed exactly d's snapshots and lost no ref.
-// It settles a pending delete whose run ended between sending the commit and confirming it.
+// isInMetadataLog reports whether the metadata log of current proves that d's commit has applied. That requires a
+// single commit, after the version d.UnconfirmedOn, that has removed exactly d's snapshots and has lost no ref. It is
+// needed if a run ended between sending its commit and confirming it. The result is false if the log no longer reaches
+// back far enough, or if one of its files is missing.
 func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
 	log := append(history.MetadataLog(current.Metadata()), current.MetadataLocation())
 	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(d.UnconfirmedOn) })
@@ -214,6 +251,7 @@ func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Tabl
 		return false, nil
 	}
 
+	// Find the first version that has none of d's snapshots, and compare it with the version before it.
 	var before *refState
 	for _, file := range log[base:] {
 		states, err := newRefHistory(1).states(ctx, current, []string{file})

@@ -15,11 +15,15 @@ import (
 	"compactor/internal/trash"
 )
 
+// requiresTrash reports whether the operator has explicitly asked for the trash, so that no file may bypass it.
 func (o CleanupOptions) requiresTrash() bool { return o.UseTrash != nil && *o.UseTrash }
-func (o CleanupOptions) skipsTrash() bool    { return o.UseTrash != nil && !*o.UseTrash }
 
-// gracePeriod returns how long the files of the next sweep stay in the trash. The files of an earlier run keep the period
-// that they were promised, unless the operator has opted out of the trash.
+// skipsTrash reports whether the operator has explicitly turned the trash off.
+func (o CleanupOptions) skipsTrash() bool { return o.UseTrash != nil && !*o.UseTrash }
+
+// gracePeriod returns how long the files of the next sweep stay in the trash, or 0 if they are deleted at once. It is
+// the longest of this run's period and the periods that earlier runs have recorded for their unfinished deletes. If the
+// operator has turned the trash off, it is 0 in any case.
 func (c *Cleanup) gracePeriod() time.Duration {
 	if c.opts.skipsTrash() {
 		return 0
@@ -31,13 +35,15 @@ func (c *Cleanup) gracePeriod() time.Duration {
 	return period
 }
 
-// IsStoreFull reports whether the store rejects even an empty file for lack of space. Without a trash or an unfinished
-// cleanup, nothing could make room, so it then sends no request and returns false.
+// IsStoreFull reports whether the store rejects even an empty file for lack of space. The caller can then make room for
+// its commit, by purging the trash or by finishing the deletes of earlier runs. If there is neither a grace period nor
+// such unfinished work, nothing could make room, so IsStoreFull returns false without a request.
 func (c *Cleanup) IsStoreFull(ctx context.Context, tbl *table.Table) bool {
 	return (c.opts.GracePeriod > 0 || c.IsPending()) && store.IsFull(c.probeTrash(ctx, tbl))
 }
 
-// CheckTrash returns ErrSkipped if the options require the trash, and none is possible.
+// CheckTrash returns ErrSkipped if the operator has required the trash, and the store or the credentials do not allow
+// its use. Call it before the commit, so that no snapshots expire whose files would have to stay.
 func (c *Cleanup) CheckTrash(ctx context.Context, tbl *table.Table) error {
 	if !c.opts.requiresTrash() {
 		return nil
@@ -49,6 +55,8 @@ func (c *Cleanup) CheckTrash(ctx context.Context, tbl *table.Table) error {
 	return err
 }
 
+// probeTrash tests whether tbl's trash can be used, and returns the error of trash.Trash.Probe. It tests nothing if the
+// catalog forbids deletes.
 func (c *Cleanup) probeTrash(ctx context.Context, tbl *table.Table) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil || c.opts.isForbidden(files) {
@@ -58,6 +66,8 @@ func (c *Cleanup) probeTrash(ctx context.Context, tbl *table.Table) error {
 	return c.trash.Probe(ctx, c.opts.DryRun)
 }
 
+// trashRequiredError returns the ErrSkipped for files that are kept because the operator has required the trash, and
+// cause prevents its use.
 func trashRequiredError(cause error) error {
 	return outcome.Mark(outcome.ErrSkipped,
 		fmt.Errorf("%w; the trash is required; to delete files at once, turn off expire.use_trash (--use-trash=false)", cause))

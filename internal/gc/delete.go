@@ -19,16 +19,18 @@ import (
 
 // DeleteOptions configures the deletion of dead files.
 type DeleteOptions struct {
-	// GracePeriod is how long dead files stay in the Trash. Zero deletes them at once.
+	// GracePeriod is how long dead files stay in the trash. Zero deletes them at once.
 	GracePeriod time.Duration
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
-	Budget                 *Budget // nil means no limit
-	Memory                 int64   // bytes
-	// Progress, if not nil, receives the number of files that were deleted so far. It must not block.
+	Budget                 *Budget // limits the number of deletes; nil means no limit
+	Memory                 int64   // the step's memory budget in bytes
+	// Progress, if not nil, receives the number of deletes that have succeeded or failed so far, and the number that is
+	// planned. It must not block.
 	Progress func(done, total int)
 }
 
+// isForbidden reports whether the catalog has disabled deletes for files, and the operator has not overridden that.
 func (o DeleteOptions) isForbidden(files *store.FS) bool {
 	return files.DeletesDisabled() && !o.OverrideDeleteDisabled
 }
@@ -39,8 +41,9 @@ func (o DeleteOptions) reportProgress(done, total int) {
 	}
 }
 
-// DeleteUncommitted deletes files that this process wrote and that no commit can reference. It
-// continues after ctx is canceled, and does not count against a Budget.
+// DeleteUncommitted deletes the files at paths, without the trash and wherever they are. The caller must know that
+// compactor wrote them and that no commit can reference them. It continues after ctx is canceled, and does not count
+// against a Budget.
 func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) error {
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
@@ -52,7 +55,7 @@ func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) er
 	return err
 }
 
-// logPlannedDelete logs a path that does not fit in the report.
+// logPlannedDelete writes a file that would be deleted to the debug log. It is used once the report's list is full.
 func logPlannedDelete(log zerolog.Logger, path string) {
 	log.Debug().Str("path", path).Msg("delete planned")
 }

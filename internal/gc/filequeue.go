@@ -28,15 +28,15 @@ const (
 // more than a UUID, so a file takes about 30 bytes instead of 200. The zero value is an empty queue.
 // It is not safe for concurrent use.
 type fileQueue struct {
-	count int
+	count int   // number of files
 	size  int64 // approximate memory use in bytes
 
-	blocks  [][]byte            // of fileBlockSize files each
-	tail    []result.OrphanFile // the files after the last block
+	blocks  [][]byte            // compressed, with fileBlockSize files each
+	tail    []result.OrphanFile // the files after the last block, not yet compressed
 	encoder *zstd.Encoder
 }
 
-// unpackedSize returns the memory that files take outside a block.
+// unpackedSize estimates the memory, in bytes, that files take while they are not compressed.
 func unpackedSize(files ...result.OrphanFile) (size int64) {
 	const overhead = 64
 	for _, f := range files {
@@ -45,6 +45,7 @@ func unpackedSize(files ...result.OrphanFile) (size int64) {
 	return size
 }
 
+// add appends f to the queue. Every fileBlockSize files are compressed into a block.
 func (q *fileQueue) add(f result.OrphanFile) {
 	q.tail = append(q.tail, f)
 	q.count++
@@ -90,6 +91,7 @@ func (q *fileQueue) all(yield func(result.OrphanFile) bool) {
 // fileSizes holds the sizes of files in bytes, by path.
 type fileSizes map[string]int64
 
+// paths returns the paths of all files, sorted.
 func (s fileSizes) paths() []string { return slices.Sorted(maps.Keys(s)) }
 
 // sum returns the total size of the files at paths. A file of unknown size counts as empty.
@@ -100,7 +102,8 @@ func (s fileSizes) sum(paths []string) (bytes int64) {
 	return bytes
 }
 
-// chunks yields the files that include accepts, in chunks of at most maxUnpackedFiles.
+// chunks yields the paths and sizes of the queued files for which include returns true, at most maxUnpackedFiles at a
+// time. It leaves the queue unchanged.
 func (q *fileQueue) chunks(include func(path string) bool) iter.Seq[fileSizes] {
 	return func(yield func(fileSizes) bool) {
 		chunk := fileSizes{}
@@ -120,7 +123,8 @@ func (q *fileQueue) chunks(include func(path string) bool) iter.Seq[fileSizes] {
 	}
 }
 
-// removeFunc calls remove once for each file, removes the files that it selects, and returns their number.
+// removeFunc removes the files for which remove returns true, and returns their number. It calls remove exactly once
+// for each file, so remove may have side effects.
 func (q *fileQueue) removeFunc(remove func(result.OrphanFile) bool) int {
 	var kept fileQueue
 	before := q.count
@@ -133,7 +137,8 @@ func (q *fileQueue) removeFunc(remove func(result.OrphanFile) bool) int {
 	return before - q.count
 }
 
-// sortIfShort sorts a queue of at most maxUnpackedFiles by path.
+// sortIfShort sorts the queue by path, unless it has more than maxUnpackedFiles files. Sorting needs all files
+// uncompressed in memory.
 func (q *fileQueue) sortIfShort() {
 	if q.count > maxUnpackedFiles {
 		return
@@ -146,7 +151,8 @@ func (q *fileQueue) sortIfShort() {
 	}
 }
 
-// pack compresses each file as four varints followed by its path.
+// pack returns files as one compressed block, which unpackFiles decodes. Each file is encoded as four varints and its
+// path. The varints are its size, the seconds and nanoseconds of its modification time, and the length of its path.
 func (q *fileQueue) pack(files []result.OrphanFile) []byte {
 	raw := make([]byte, 0, unpackedSize(files...))
 	for _, f := range files {
@@ -163,6 +169,8 @@ func (q *fileQueue) pack(files []result.OrphanFile) []byte {
 	return bytes.Clone(q.encoder.EncodeAll(raw, nil)) // The copy has no spare capacity.
 }
 
+// unpackFiles decodes a block of exactly fileBlockSize files that fileQueue.pack has returned. It panics if the block
+// is corrupt.
 func unpackFiles(block []byte) []result.OrphanFile {
 	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)) // Only invalid options cause an error.
 	defer decoder.Close()

@@ -10,19 +10,21 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// guestFiles knows the files of the other tables that write to a table's location, such as a renamed table whose
-// files its successor has imported. It reads a table only once it is asked about a file in that table's directories.
+// guestFiles finds out whether a file is referenced by a guest, that is, by another table that writes to this table's
+// location. An example is a renamed table whose files its successor has imported. A guest's manifests are read only
+// once a file in that guest's directories is in question.
 type guestFiles struct {
 	guests []ownership.Guest
-	refs   *references
-	read   map[string]error // by table name
+	refs   *references      // of all guests that were read so far
+	read   map[string]error // the result of reading each guest, by table name
 }
 
 func newGuestFiles(guests []ownership.Guest) *guestFiles {
 	return &guestFiles{guests: guests, refs: newReferences(nil), read: map[string]error{}}
 }
 
-// contains reports whether another table references path.
+// contains reports whether another table that writes to the same location references the file at path. It fails if such
+// a table may have the file and cannot be read. The caller must then keep the file.
 func (g *guestFiles) contains(ctx context.Context, path string) (bool, error) {
 	for _, guest := range g.guests {
 		if !store.MayBeInDirectory(path, guest.Dir) {
@@ -35,8 +37,11 @@ func (g *guestFiles) contains(ctx context.Context, path string) (bool, error) {
 	return g.refs.contains(path), nil
 }
 
-// checkOrphans returns ErrSkipped if an orphan is in a directory that another table writes to. For a lookalike,
-// only a reference to the orphan shows that.
+// checkOrphans returns ErrSkipped if one of the orphans is in a directory that another table writes to, because the
+// file may belong to that table.
+//
+// If the other table's directory matches only when URL escapes are ignored, as "a b" matches "a%20b", the table may not
+// write there at all. In that case, checkOrphans returns ErrSkipped only if the table references an orphan.
 func (g *guestFiles) checkOrphans(ctx context.Context, orphans *fileQueue) error {
 	for _, guest := range g.guests {
 		for orphan := range orphans.all {
@@ -57,7 +62,8 @@ func (g *guestFiles) checkOrphans(ctx context.Context, orphans *fileQueue) error
 	return nil
 }
 
-// load reads the references of a table once.
+// load adds the files that guest references to g.refs. Each table is read only once, and a later call returns the same
+// error.
 func (g *guestFiles) load(ctx context.Context, guest ownership.Guest) error {
 	if _, isRead := g.read[guest.Name]; !isRead {
 		other, err := guest.Load(ctx)

@@ -21,21 +21,23 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// listing holds the state of one pass over a table's directories.
+// listing lists a table's directories for orphan removal, and compares each object with the table's references. It
+// collects the candidates, which are the unreferenced files that are old enough to be orphans. It also collects the
+// signs of other tables in those directories.
 type listing struct {
-	roots             []string // Directories to list.
-	refs              *references
-	minAge            time.Duration
-	cutoff            time.Time // See OrphanOptions.Cutoff.
-	memoryLimit       int64     // Maximum bytes for candidates; 0 means no limit.
-	partitionPrefixes []string  // Result of hiddenPartitionPrefixes.
-	trashDir          string    // With a trailing slash. Its objects are not counted.
-	rep               *result.Orphans
-	pending           *streams.Pending
+	roots             []string          // Directories to list.
+	refs              *references       // The files that the table references.
+	minAge            time.Duration     // See OrphanOptions.OlderThan.
+	cutoff            time.Time         // See OrphanOptions.Cutoff.
+	memoryLimit       int64             // Maximum bytes for candidates; 0 means no limit.
+	partitionPrefixes []string          // Result of hiddenPartitionPrefixes.
+	trashDir          string            // With a trailing slash. Its objects are not counted.
+	rep               *result.Orphans   // Receives the counts.
+	pending           *streams.Pending  // Finds the files that streaming writers may still commit.
 	expiring          result.PathHashes // See OrphanOptions.Expiring.
-	usage             *usageTally       // May be nil.
+	usage             *usageTally       // Nil unless storage usage is measured.
 
-	candidates      fileQueue
+	candidates      fileQueue                 // Unreferenced files that are old enough to be orphans.
 	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
 	archived        map[tablepath.Hash]bool   // Candidates in an archive storage class.
 	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
@@ -47,10 +49,12 @@ type listing struct {
 	versionHintDirs []string                  // Directories that have a version hint.
 }
 
-// metadataCompressionRatio is a high estimate of how well a metadata file compresses.
+// metadataCompressionRatio is the factor by which a compressed metadata file is assumed to grow when it is read. The
+// estimate is high, because it serves to limit memory.
 const metadataCompressionRatio = 30
 
-// observeMetadataSize updates largestMetadata with a listed metadata file.
+// observeMetadataSize raises l.largestMetadata to the estimated uncompressed size of the metadata file o, if that is
+// larger.
 func (l *listing) observeMetadataSize(o store.Object) {
 	size := o.Size
 	if metadatafile.MayBeCompressed(o.Path) {
@@ -59,7 +63,9 @@ func (l *listing) observeMetadataSize(o store.Object) {
 	l.largestMetadata = max(l.largestMetadata, size)
 }
 
-// metadataReads returns how many metadata files can be read concurrently within the memory limit.
+// metadataReads returns how many metadata files can be read concurrently within the memory limit, and at least 1. Each
+// read is assumed to need four times the size of the largest listed file. For example, a limit of 256 MiB and a largest
+// file of 16 MiB allow 4 reads.
 func (l *listing) metadataReads() int {
 	if l.largestMetadata <= 0 || l.memoryLimit == 0 {
 		return defaultMetadataReads
@@ -69,18 +75,22 @@ func (l *listing) metadataReads() int {
 	return int(max(1, min(l.memoryLimit/copies/l.largestMetadata, parallel.Requests)))
 }
 
-// list lists every root once and retains only the objects that may be orphans.
+// list lists each of the directories in l.roots once, and counts the objects in the report. It keeps in memory only the
+// objects that the table does not reference. It ignores the trash, except to measure storage usage.
 func (l *listing) list(ctx context.Context, files *store.FS) error {
 	l.metadata = map[string][]store.Object{}
 	l.otherFormats = map[string]string{}
 	l.archived = map[tablepath.Hash]bool{}
 	l.aliases = map[uint64]struct{}{}
+
+	// Prepare to recognize an object that the table references under another spelling of its path.
 	l.referencedLoose = make([]uint64, 0, len(l.refs.files))
 	for _, ref := range l.refs.files {
 		l.referencedLoose = append(l.referencedLoose, ref.looseHash)
 	}
 	slices.Sort(l.referencedLoose)
 
+	// The first root is the table's location, which contains the trash.
 	_, trashKey := store.SplitLocation(l.trashDir)
 	l.perRoot = make([]int, len(l.roots))
 	for i, root := range l.roots {
@@ -110,13 +120,16 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 	return nil
 }
 
-// classify examines an object's path and age. The object becomes a candidate unless:
+// classify decides by its path and age whether the object o, which was listed under root, may be an orphan. It adds o
+// to l.candidates unless:
 //
 //   - the table references it, or an expiration deletes it;
-//   - it is a version hint or a metadata file (ownership.Checker.Check adds obsolete metadata files later);
+//   - it is a version hint or a metadata file (Orphans.planVersions adds the obsolete metadata files later);
 //   - its name or a parent directory is hidden, that is, starts with "_" or ".";
 //   - the object store does not report its age; or
 //   - it is younger than the minimum age, by the object store's clock.
+//
+// It returns ErrSkipped if the candidates exceed the memory limit.
 func (l *listing) classify(root string, o store.Object) error {
 	p := tablepath.Parse(o.Path)
 	referenced := l.refs.markListed(p.Hash())
@@ -125,6 +138,8 @@ func (l *listing) classify(root string, o store.Object) error {
 		return nil
 	}
 
+	// An unreferenced object of any age can show that other files must stay. It may be a streaming writer's manifest,
+	// the log of another table format, or a live file under another spelling.
 	l.pending.Observe(o)
 	if dir, format := ownership.ParseOtherFormatPath(o.Path); format != "" {
 		l.otherFormats[dir] = format
@@ -169,11 +184,13 @@ func (l *listing) classify(root string, o store.Object) error {
 	return nil
 }
 
+// isExpiring reports whether, in a dry run, the preceding expiration has already reported o among its deletes. Such a
+// file is not reported again as an orphan.
 func (l *listing) isExpiring(o store.Object) bool {
 	return len(l.expiring) > 0 && l.expiring[candidateKey(o.Path)]
 }
 
-// isVersionHint also accepts the temporary names of a version hint.
+// isVersionHint reports whether name is the file name of Hadoop's version hint, or one of its temporary names.
 func isVersionHint(name string) bool { return strings.HasPrefix(name, "version-hint") }
 
 // isOld reports whether an object has reached the minimum age for an orphan.
@@ -214,11 +231,15 @@ func hiddenPartitionPrefixes(meta table.Metadata) []string {
 	return out
 }
 
-// orphans returns the candidates outside otherTrees.
+// orphans returns the candidates of the finished listing, without those that may be in use. It drops the files under
+// otherTrees, which are the directories of other tables.
 //
-// A reference that was not listed may be another spelling of a candidate's path. If only slashes or
-// escapes differ, the candidate is kept. If the object stores differ, orphans returns ErrSkipped.
+// It also drops a candidate whose path may be another spelling of a referenced file that was not listed, such as
+// data/a.parquet for data//a.parquet. If the two paths name different object stores, it returns ErrSkipped instead. It
+// also returns ErrSkipped if the listing has none of the live files that it should have.
 func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
+	// If no live file was recognized, the listing and the metadata disagree about paths, and every live file would look
+	// like an orphan.
 	missing, live, found := l.refs.missing(l.aliases)
 	if live > 0 && found == 0 {
 		return nil, fmt.Errorf("none of the %d live files of the table was found in the listing of %s: "+
@@ -255,7 +276,8 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 	return &l.candidates, nil
 }
 
-// lookupLoose looks up p in a map keyed by loose hash.
+// lookupLoose looks up p in a map whose keys are loose hashes (tablepath.LooseHash). It therefore also finds a path
+// that differs from p only in its object store, URL escapes or extra slashes.
 func lookupLoose[V any](set map[uint64]V, p tablepath.Path) (V, bool) {
 	for _, h := range p.LooseHashes() {
 		if v, ok := set[h]; ok {

@@ -51,6 +51,8 @@ func readLoggedVersion(ctx context.Context, tbl *table.Table, location string) (
 	return v, nil
 }
 
+// decode fills v from the JSON of a metadata file. It fails if the document lacks a format version or a valid table
+// UUID, or if a ref points at an unknown snapshot.
 func (v *loggedVersion) decode(document []byte) error {
 	if err := metadatajson.Decode(document, v); err != nil {
 		return err
@@ -81,8 +83,9 @@ func (v *loggedVersion) decode(document []byte) error {
 	return nil
 }
 
-// refState holds the refs and snapshot IDs of one metadata version.
+// refState holds the branches, tags and snapshot IDs of one metadata file. Comparing the states of consecutive files
+// shows whether a commit has dropped a ref together with its snapshot.
 type refState struct {
 	snapshots []int64
-	refs      map[string]namedRef
+	refs      map[string]namedRef // by name
 }

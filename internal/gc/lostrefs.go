@@ -28,7 +28,7 @@ import (
 // errOtherTableMetadata means that the catalog or the metadata log points to another table's metadata.
 var errOtherTableMetadata = errors.New("it belongs to another table")
 
-// namedRef is a branch or tag in one metadata version.
+// namedRef is a branch or tag as one metadata file records it, with the details that are needed to report its loss.
 type namedRef struct {
 	table.SnapshotRef
 
@@ -54,18 +54,24 @@ func (v *loggedVersion) refState() *refState {
 	return out
 }
 
-// lacksRefAndSnapshot reports whether s has neither the ref nor its snapshot.
+// lacksRefAndSnapshot reports whether the metadata version s has neither a ref with the name of ref, nor the snapshot
+// that ref points at. If the previous version had ref, that is the sign of a lost branch or tag.
 func (s *refState) lacksRefAndSnapshot(ref namedRef) bool {
 	_, has := s.refs[ref.name]
 	return !has && !slices.Contains(s.snapshots, ref.SnapshotID)
 }
 
-// lostRefs returns the branches and tags that disappeared together with their snapshot before
-// reaching their maximum age. This happens when a ref is created during an expiration and the
-// catalog drops both. The snapshot's files are then unreferenced, although a user wanted them kept.
+// lostRefs returns the branches and tags that disappeared together with their snapshot before reaching their maximum
+// age, sorted by name. This happens when a ref is created during an expiration and the catalog drops both. The
+// snapshot's files are then unreferenced, although a user wanted them kept.
 //
-// It compares consecutive states; a nil state is unknown. A ref no longer counts as lost once a
-// later state has its name or its snapshot again, because that shows that the loss was noticed.
+// states are consecutive versions of the table, oldest first. A nil state is unknown, and is not compared with its
+// neighbors. A ref no longer counts as lost once a later state has its name or its snapshot again, because that shows
+// that the loss was noticed.
+//
+// For example, an expiration of snapshot S1 is planned on version 7. A user tags S1 in version 8. The expiration
+// commits version 9, which has neither S1 nor the tag, so the tag is lost. If the user had dropped the tag in a commit
+// of its own, S1 would have outlived the tag, and nothing would count as lost.
 func lostRefs(states ...*refState) []namedRef {
 	lost := map[string]namedRef{}
 	var before *refState
@@ -85,18 +91,19 @@ func lostRefs(states ...*refState) []namedRef {
 	return slices.SortedFunc(maps.Values(lost), func(a, b namedRef) int { return strings.Compare(a.name, b.name) })
 }
 
-// refHistory caches ref states by metadata file. Metadata files are immutable, so each is read once.
+// refHistory reads the refs and snapshot IDs of a table's past metadata files, in order to find lost branches and tags.
+// Metadata files are immutable, so it reads each file only once.
 type refHistory struct {
-	byFile      map[string]*refState
-	concurrency int
+	byFile      map[string]*refState // by location; nil for a file that is missing or belongs to another table
+	concurrency int                  // how many files are read at a time
 }
 
 func newRefHistory(concurrency int) refHistory {
 	return refHistory{byFile: map[string]*refState{}, concurrency: concurrency}
 }
 
-// states returns the state of each metadata file, in order. The state is nil if the file is missing
-// or belongs to another table.
+// states returns the refs and snapshot IDs of the metadata file at each of the locations, in the same order. An element
+// is nil if the file is missing, or belongs to another table than tbl.
 func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []string) ([]*refState, error) {
 	states := make([]*refState, len(locations))
 	err := parallel.ForEach(ctx, h.concurrency, locations, func(ctx context.Context, i int, location string) error {
@@ -124,9 +131,11 @@ func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []st
 	return states, nil
 }
 
-// checkLostRefs returns ErrSkipped if a lost ref is still recoverable, which is the case while its
-// manifest list exists. It ignores the refs in accepted and cannot detect losses that predate the
-// metadata log.
+// checkLostRefs returns ErrSkipped if tbl's metadata log shows a branch or tag that an expiration has dropped by
+// accident, and that can still be recovered. Orphan removal would otherwise delete the files of that ref. A ref can be
+// recovered while its manifest list exists.
+//
+// accepted names the refs whose loss the operator has accepted. A loss that predates the metadata log is not detected.
 func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, accepted []string) error {
 	states, err := h.states(ctx, tbl, append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()))
 	if err != nil {
@@ -154,8 +163,9 @@ func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *
 // unavailable, so a lost ref cannot be ruled out.
 var errIncompleteHistory = errors.New("the metadata history is incomplete, so a lost branch or tag cannot be ruled out")
 
-// refsLostBetween returns the refs that were lost between two loads of a table. It returns
-// errIncompleteHistory if the metadata log does not reach back to base or a version is unreadable.
+// refsLostBetween returns the branches and tags that were dropped together with their snapshot between the version base
+// and the later version after. It returns errIncompleteHistory if the metadata log does not reach back to base, or if a
+// version is unreadable.
 func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef, error) {
 	log := history.MetadataLog(after.Metadata())
 	baseIndex := slices.IndexFunc(log, func(p string) bool { return tablepath.Canonical(p) == tablepath.Canonical(base.MetadataLocation()) })
@@ -175,10 +185,12 @@ func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef,
 	return lostRefs(states...), nil
 }
 
-// CheckLostRefs checks whether a ref to an expired snapshot was created between the load of base and the
-// commit on it, of which after is the result. No commit requirement can prevent this race, and the
-// catalog silently drops such a ref. The error then wraps ErrConflict. After any error, no file of the
-// expired snapshots may be deleted.
+// CheckLostRefs checks whether an expiration has dropped a branch or tag that someone created concurrently on an
+// expiring snapshot. No commit requirement can prevent this race, and the catalog silently drops such a ref. base is
+// the version on which the expiration was planned, and after is the table as loaded after the commit.
+//
+// The error wraps ErrConflict if a ref was lost. Any other error means that a loss cannot be ruled out. After any
+// error, no file of the expired snapshots may be deleted.
 func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
 	lost, err := refsLostBetween(ctx, base, after)
 	if err != nil || len(lost) == 0 {
@@ -188,8 +200,9 @@ func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
 		tablename.Of(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, outcome.ErrConflict)
 }
 
-// MaxRefAge returns the table's maximum ref age in milliseconds. An invalid value is an error,
-// because it may have been meant to retain a tag.
+// MaxRefAge returns the maximum age of branches and tags that the table properties specify, in milliseconds, or
+// math.MaxInt64 if there is no limit. An invalid value is an error that wraps ErrSkipped, because the value may have
+// been meant to retain a tag.
 func MaxRefAge(props iceberg.Properties) (int64, error) {
 	for _, key := range []string{table.MaxRefAgeMsKey, "max-ref-age-ms"} { // Older versions of iceberg-go set the second key.
 		value, ok := props[key]

@@ -17,14 +17,18 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// duplicateSearchTimeout limits the catalog search after a commit.
+// duplicateSearchTimeout limits how long DeleteOldMetadata searches the catalog for a second registration of the table.
 const duplicateSearchTimeout = 5 * time.Second
 
-// DeleteOldMetadata implements write.metadata.delete-after-commit.enabled for catalogs where the
-// client writes metadata files. A REST catalog does this on the server, and iceberg-go does it only
-// in Transaction.Commit, which compactor does not use.
+// DeleteOldMetadata deletes the metadata files that a commit has pushed out of the metadata log, if the table sets
+// write.metadata.delete-after-commit.enabled. base is the table before the commit, and committed is its metadata
+// afterward.
 //
-// After an error or in doubt, orphan removal deletes what remains.
+// It is meant for catalogs where the client writes metadata files. A REST catalog does this on the server, and
+// iceberg-go does it only in Transaction.Commit, which compactor does not use.
+//
+// It keeps the files if another catalog entry may use them. Orphan removal later deletes the files that remain, also
+// after an error.
 func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *table.Table, committed table.Metadata) error {
 	props := committed.Properties()
 	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || ownership.MayDelete(props) != nil {
@@ -63,6 +67,8 @@ func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *tabl
 		return err
 	}
 
+	// Tables can share a directory, and a forged log could name another table's file. Only the file's contents show
+	// whose it is.
 	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
 		doc, err := metadatafile.ReadHeader(files, location)
 		if err != nil || doc == nil || !doc.BelongsTo(base) {

@@ -28,42 +28,66 @@ import (
 // files may belong to a write that has not been committed yet.
 const MinOrphanAge = 24 * time.Hour
 
-// ratioCheckMinOrphans is the number of orphans in a root at which the ratio limit starts to apply.
+// ratioCheckMinOrphans is the number of orphans in one listed directory from which OrphanOptions.MaxRatio applies.
+// Fewer orphans never stop the step, whatever their share of the files.
 const ratioCheckMinOrphans = 100
 
-// candidateMemoryDivisor limits orphan candidates to a quarter of the memory budget.
+// candidateMemoryDivisor limits the list of possible orphans to a quarter of the memory budget.
 const candidateMemoryDivisor = 4
 
-// OrphanOptions configures Orphans. maintenance.OrphanOptions and the settings of orphans describe the other fields.
+// OrphanOptions configures Orphans. maintenance.OrphanOptions has the defaults and more details.
 type OrphanOptions struct {
 	DeleteOptions
 
-	Locations          []string
-	OlderThan          time.Duration
-	Cutoff             time.Time
-	MaxRatio           float64
-	RiskInFlight       bool
-	StreamMaxAge       time.Duration
-	AcceptLostRefs     []string
-	DroppedTables      []string
+	// Locations are directories to list in addition to the table's location.
+	Locations []string
+	// OlderThan is the minimum age of an orphan, by the object store's clock.
+	OlderThan time.Duration
+	// Cutoff, if not zero, also requires that an orphan was last modified before this time.
+	Cutoff time.Time
+	// MaxRatio stops the step if a larger fraction of a listed directory looks like orphans. Zero means no limit if the
+	// files go to the trash, and otherwise 0.5.
+	MaxRatio float64
+	// RiskInFlight allows an OlderThan below MinOrphanAge, which can delete the files of uncommitted writes.
+	RiskInFlight bool
+	// StreamMaxAge is how long the uncommitted files of a streaming writer are kept. Zero means the default, and a
+	// negative value disables that protection.
+	StreamMaxAge time.Duration
+	// AcceptLostRefs names branches and tags that were lost in a race with an expiration, and whose files may be
+	// deleted.
+	AcceptLostRefs []string
+	// DroppedTables are the UUIDs of tables that the operator has declared as dropped, so that their files may be
+	// deleted.
+	DroppedTables []string
+	// TrashDroppedTables also removes the files of earlier tables in this location that the catalog no longer has.
 	TrashDroppedTables bool
-	EmptyTrash         bool
-	IncludeOtherFiles  bool
-	DryRun             bool
-	MetadataOnly       bool // a dry run only reports that such a search is due, and skips the checks before a delete
+	// EmptyTrash makes the step purge the whole trash, and ignore the grace periods that unfinished expirations have
+	// recorded.
+	EmptyTrash bool
+	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
+	IncludeOtherFiles bool
+	// DryRun reports the orphans without deleting them.
+	DryRun bool
+	// MetadataOnly makes a dry run only find out whether there is work. It skips the checks that precede a delete.
+	MetadataOnly bool
 
-	// Measure makes a dry run call Orphans.Measure instead of Orphans.Find.
+	// Measure makes a dry run also report how the table's storage is used: it calls Orphans.Measure instead of
+	// Orphans.Find.
 	Measure bool
-	// Expiring has the files that an expiration would have deleted by now, if this were not a dry run.
+	// Expiring holds, in a dry run, the files that the preceding expiration would have deleted. They are not reported
+	// as orphans.
 	Expiring result.PathHashes
 }
 
-// Orphans is the plan to delete the files that a table does not reference. It is not safe for
-// concurrent use. A file is in the plan only if it is:
+// Orphans is the plan to delete the files that a table does not reference. A step calls Find to fill the plan, and
+// Stage to copy a chunk of it to the trash. Under the claim, it then calls Recheck and DeleteBatch. It repeats these
+// three calls as needed, and ends with Close. An Orphans is not safe for concurrent use.
+//
+// A file is in the plan only if it is:
 //
 //   - under a listed directory of this table and outside every other table's directories;
-//   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of
-//     the table as of the latest Recheck;
+//   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of the table as of the
+//     latest Recheck;
 //   - not in use by another catalog entry, as far as ownership.Checker and earlier repairs can tell;
 //   - not waiting to be committed by a streaming writer;
 //   - neither a version hint nor hidden;
@@ -78,23 +102,23 @@ type Orphans struct {
 	rep     *result.Orphans
 	notes   []string
 
-	usage       *usageTally // nil unless Measure was called
-	refs        *references
-	history     refHistory
+	usage       *usageTally             // nil unless Measure was called
+	refs        *references             // the files that the table references, as of the latest Recheck
+	history     refHistory              // past metadata files, for the check for lost refs
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
 
-	orphans   *fileQueue          // not yet deleted, apart from batch and unstaged
-	batch     []result.OrphanFile // the next files to delete
+	orphans   *fileQueue          // the files to delete that are not yet in batch or unstaged
+	batch     []result.OrphanFile // the next files to delete; already in the trash if it is used
 	batchSize int                 // how many of them one request deletes
-	planned   int
+	planned   int                 // the number of files in the whole plan
 
 	trash    *trash.Trash
 	archived int                 // orphans that cannot be copied to the trash until they are retrieved
-	spared   []result.OrphanFile // referenced since planning
+	spared   []result.OrphanFile // planned files that are kept, because a commit has referenced them since
 	unstaged []result.OrphanFile // orphans that were taken from the queue, but not copied to the trash
 
-	unanswered []result.OrphanFile // whose delete was canceled, but can still be executed
-	recheckErr error
+	unanswered []result.OrphanFile // files whose delete was canceled, but which the store may still delete
+	recheckErr error               // the first error of Recheck, which every later call returns
 }
 
 // NewOrphans returns an empty plan for the table that owner checks.
@@ -112,7 +136,7 @@ func (o *Orphans) Counts() result.Orphans {
 	return counts
 }
 
-// Notes describes what needs no action, but an operator may want to know.
+// Notes returns messages for the step's report, such as why some unreferenced files were kept. They require no action.
 func (o *Orphans) Notes() []string {
 	if o.archived == 0 {
 		return o.notes
@@ -121,13 +145,15 @@ func (o *Orphans) Notes() []string {
 		" in an archive storage class, from which nothing can be copied to the trash; to delete such files, set orphans.grace_period to 0")
 }
 
-// isEstimate reports whether the caller only asks whether there is work.
+// isEstimate reports whether this is a dry run that only asks whether there are orphans, and so can skip the checks
+// that precede a delete.
 func (o *Orphans) isEstimate() bool { return o.opts.DryRun && o.opts.MetadataOnly }
 
 // Remaining returns the number of orphans that are not yet deleted.
 func (o *Orphans) Remaining() int { return len(o.batch) + o.orphans.count + len(o.unstaged) }
 
-// List adds the first planned deletes to the report, and logs the others.
+// List adds the first result.MaxPaths files of the plan to the report of a dry run, and writes the others to the debug
+// log.
 func (o *Orphans) List() {
 	for file := range o.orphans.all {
 		if len(o.rep.Files) < result.MaxPaths {
@@ -138,8 +164,9 @@ func (o *Orphans) List() {
 	}
 }
 
-// openForDelete opens the table's storage. It returns ErrSkipped if the table's properties, the
-// catalog or the requested age forbid deletes.
+// openForDelete makes tbl the table of the plan, and opens its storage. It returns ErrSkipped if the table's properties
+// or the catalog forbid deletes, if the minimum age is unsafely low, or if compactor may not delete files in the
+// table's location.
 func (o *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return err
@@ -161,8 +188,9 @@ func (o *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	return checkLocation(ctx, o.owner, files, tbl)
 }
 
-// Find fills the plan. It only reads, and needs no claim. The error wraps ErrBroken if live files are missing,
-// and ErrSkipped if another safety check failed.
+// Find lists the directories of tbl, and fills the plan with the orphans that it finds there. It only reads, and needs
+// no claim. The error wraps ErrBroken if live files are missing, and ErrSkipped if another safety check failed. After
+// an error, nothing may be deleted.
 func (o *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	if err := o.openForDelete(ctx, tbl); err != nil {
 		return err
@@ -170,8 +198,11 @@ func (o *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	return o.search(ctx, tbl)
 }
 
-// search is Find for a table whose storage is open.
+// search does the work of Find and Measure: it lists the table's directories, fills the plan and runs the safety
+// checks. The caller must have opened o.storage.
 func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
+	// List the files, and stop if a live file is missing. Its path in the manifest may be corrupt, and the real file
+	// would then look like an orphan.
 	l, err := o.list(ctx, tbl)
 	if err != nil {
 		return err
@@ -212,10 +243,13 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	if err := o.planVersions(ctx, l, otherTrees); err != nil {
 		return err
 	}
+
+	// An archived file cannot be copied to the trash, so it stays.
 	if o.opts.GracePeriod > 0 && len(l.archived) > 0 {
 		o.archived = o.orphans.removeFunc(func(f result.OrphanFile) bool { return l.archived[tablepath.Parse(f.Path).Hash()] })
 	}
 
+	// The plan is complete. Count it for the report.
 	o.orphans.sortIfShort()
 	o.planned = o.Remaining()
 	o.rep.Found = o.planned
@@ -225,6 +259,9 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	if o.usage != nil {
 		o.countOrphans(l, otherTrees, others.Predecessors)
 	}
+
+	// The remaining checks protect deletes, so they are skipped if there is nothing to delete or the caller only asks
+	// whether there is work.
 	switch {
 	case o.planned == 0 || o.isEstimate():
 		return nil
@@ -234,8 +271,9 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	return o.checkPlan(ctx, l, others.Predecessors)
 }
 
-// list collects the table's references and then lists its directories. In that order, every live file under the
-// roots should be listed. Files that are committed later are protected by the minimum age and by Recheck.
+// list collects the files that tbl references, lists its directories, and returns the listing with the possible
+// orphans. The references come first, so that every referenced file already exists when the listing starts. Files that
+// are committed later are protected by the minimum age and by Recheck.
 func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) {
 	roots, unlisted, err := orphanRoots(tbl, o.opts.Locations)
 	if err != nil {
@@ -262,9 +300,14 @@ func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 	return l, l.list(ctx, o.storage)
 }
 
-// checkPlan runs the checks whose requests only a plan with files justifies. It stops on evidence of another
-// user or of incomplete references.
+// checkPlan runs the last safety checks before orphans are deleted. They cost requests, so they run only if the plan
+// has files. It returns an error if another table may use the files, if a live file is missing, if too many files look
+// like orphans, or if a branch or tag was lost. predecessors are the earlier tables in this location.
+//
+// Unless EmptyTrash is set, it also raises the grace period to the longest one that an unfinished expiration has
+// recorded.
 func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
+	// Only the catalog reveals a second name of this table, or a table that writes here but has its metadata elsewhere.
 	neighbors, err := o.searchCatalog(ctx, predecessors, ownership.Nearest)
 	if err != nil {
 		return err
@@ -274,6 +317,8 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		return err
 	}
 
+	// A live file outside the roots may be a listed file under another path, or its path may be corrupt. The listed
+	// file would look like an orphan in both cases.
 	absent, err := l.absentOutsideRoots(ctx, o.storage)
 	if err != nil {
 		return err
@@ -293,6 +338,7 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		}
 	}
 
+	// Stop if the table's metadata may have lost references to files that are still wanted.
 	if err := o.checkOrphanRatio(l); err != nil {
 		return err
 	}
@@ -300,9 +346,12 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 	return o.history.checkLostRefs(ctx, o.tbl, o.storage, o.opts.AcceptLostRefs)
 }
 
-// checkOrphanRatio stops the step if the ratio of orphans suggests a mistake, such as a wrong location or a
-// catalog that lost snapshots. A dry run stops too, but lists the files. A healthy table can have any ratio,
-// so the default limit applies only to deletes that cannot be undone.
+// checkOrphanRatio returns ErrSkipped if so many files of a listed directory look like orphans that a mistake is
+// likely, such as a wrong location or a catalog that lost snapshots. A dry run stops too, but lists the files. A
+// healthy table can have any ratio, so the default limit of 0.5 applies only to deletes without the trash.
+//
+// For example, 160 orphans among 300 listed files exceed a limit of 0.5. 90 orphans among 100 files pass, because the
+// check starts at 100 orphans. Old metadata files do not count as orphans here.
 func (o *Orphans) checkOrphanRatio(l *listing) error {
 	if o.opts.MaxRatio == 0 && o.opts.GracePeriod > 0 {
 		return nil
@@ -334,8 +383,9 @@ func (o *Orphans) checkOrphanRatio(l *listing) error {
 	return nil
 }
 
-// keepUnfinishedCleanup keeps manifests and manifest lists until an expiration has finished its cleanup, if the table may have
-// files outside the roots. Only those manifests lead to such files, so they would otherwise stay forever.
+// keepUnfinishedCleanup takes all Avro files out of the plan while an expiration has not finished deleting its files.
+// It does so only if the table may have files outside the listed directories. Only the expired manifest lists and
+// manifests lead to such files, which would otherwise stay forever.
 func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
 	if o.orphans.count == 0 || len(o.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
 		return nil
@@ -354,7 +404,8 @@ func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
 	return nil
 }
 
-// keepPending removes the files of pending commits from the plan.
+// keepPending takes out of the plan the files that a stopped Flink or Kafka Connect job has written, and will commit
+// when it is restored. Deleting them would leave the table with missing files.
 func (o *Orphans) keepPending(ctx context.Context, l *listing) error {
 	if o.orphans.count == 0 {
 		return nil

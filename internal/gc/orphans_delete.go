@@ -17,9 +17,12 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Recheck adds the references of tbl, which must have been loaded under the claim. Writers that use the
-// claim cannot commit until it is released, and their earlier commits are visible in tbl. An error is
-// final, because it can leave the references incomplete.
+// Recheck reads what was committed since the plan was made, so that DeleteBatch keeps the files that are referenced
+// now. Call it after each acquisition of the claim, with tbl loaded under that claim. Writers that use the claim cannot
+// commit until it is released, and their earlier commits are visible in tbl.
+//
+// After an error, nothing more may be deleted, because the references can be incomplete. Every later call returns the
+// same error.
 func (o *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
 	if o.recheckErr == nil {
 		o.recheckErr = o.recheck(ctx, tbl)
@@ -27,6 +30,8 @@ func (o *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
 	return o.recheckErr
 }
 
+// recheck does the work of Recheck. It adds the references of tbl, and fails if deleting has become unsafe since the
+// plan was made.
 func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	// The table's properties and location may have changed since planning.
 	if err := o.openForDelete(ctx, tbl); err != nil {
@@ -36,6 +41,7 @@ func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 		return fmt.Errorf("the table moved to %s since its files were listed: %w", tbl.Location(), outcome.ErrSkipped)
 	}
 
+	// Track the new references by loose hash too, because a writer may spell a planned file's path differently.
 	if o.refs.added == nil {
 		o.refs.added = map[uint64]struct{}{}
 	}
@@ -49,7 +55,8 @@ func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	return o.history.checkLostRefs(ctx, tbl, o.storage, o.opts.AcceptLostRefs)
 }
 
-// isReferenced reports whether a file was referenced since planning, under any spelling.
+// isReferenced reports whether a commit since the plan was made references a planned file, under any spelling of its
+// path. It knows the commits up to the latest Recheck.
 func (o *Orphans) isReferenced(file result.OrphanFile) bool {
 	p := tablepath.Parse(file.Path)
 	_, referenced := o.refs.files[p.Hash()]
@@ -57,11 +64,14 @@ func (o *Orphans) isReferenced(file result.OrphanFile) bool {
 	return referenced || isAlias
 }
 
-// DeleteBatch deletes the next batch of orphans. The claim of the latest Recheck must be held until
-// deadline. It returns the deletes that failed or reached the deadline, which are not attempted again.
+// DeleteBatch deletes the next batch of up to 1,000 orphans, except those that the latest Recheck has found to be
+// referenced. The caller must hold the claim under which it called Recheck until deadline. DeleteBatch returns the
+// deletes that failed or reached the deadline, which are not attempted again. It also returns an error if the whole
+// batch failed and more orphans remain. A call may delete nothing, so repeat it while IsReady is true and the budget
+// lasts.
 //
-// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. Later
-// batches are then smaller, so that a slow object store can finish them.
+// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. The next batch is then half as
+// large, so that a slow object store can finish it.
 func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
 	// Fill the batch, and drop the files that were referenced since planning. Checking one batch at a time makes the
 	// time under the claim independent of the number of orphans.
@@ -78,6 +88,7 @@ func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 		return nil, nil // The whole batch is referenced now, or another table used the rest of the budget.
 	}
 
+	// Delete the files. The requests must end by the deadline, after which the claim is no longer certain.
 	paths := make([]string, len(batch))
 	for i, file := range batch {
 		paths[i] = file.Path
@@ -108,6 +119,8 @@ func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	}
 	o.batch = o.batch[len(batch):]
 
+	// A canceled request may or may not have been executed. Queue its files again, and remember them: Recheck must
+	// notice if a writer commits one of them, and Close must keep their copies in the trash.
 	if ctx.Err() != nil {
 		o.unanswered = append(o.unanswered, remaining...)
 		o.batch = append(remaining, o.batch...)
@@ -127,9 +140,12 @@ func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	return failures, nil
 }
 
-// dropDeleted takes out of the batch the files at paths that a concurrent run has deleted, and reports whether
-// there were any. Deleting a missing file succeeds, so both runs would count it. Runs delete in the same order,
-// so the first file shows whether the others are worth a request. Copies in the trash stay: they may be the only ones.
+// dropDeleted checks whether a concurrent run has already deleted files at paths, which are about to be deleted. It
+// takes such files out of the plan, and reports whether there were any. Deleting a missing file succeeds, so both runs
+// would otherwise count it.
+//
+// Runs delete in the same order, so the other paths are looked up only if the first is missing. Copies in the trash
+// stay, because they may be the only ones.
 func (o *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
 	if len(o.unanswered) > 0 {
 		return false // This run may have deleted them.
@@ -149,15 +165,17 @@ func (o *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
 	return true
 }
 
-// uncount takes a file out of the totals of the plan.
+// uncount subtracts a file from the number and size of the orphans that were found, because it has turned out to be
+// gone or archived.
 func (o *Orphans) uncount(file result.OrphanFile) {
 	o.planned--
 	o.rep.Found--
 	o.rep.FoundBytes -= file.Bytes
 }
 
-// AbortUploads aborts abandoned multipart uploads, such as those of a killed run, or only lists them in a dry run.
-// An error is reported but does not fail the step: vended credentials rarely allow listing uploads.
+// AbortUploads aborts the abandoned multipart uploads in the listed directories, such as those of a killed run. An
+// upload must have the same minimum age as an orphan. A dry run only lists the uploads. An error appears in the report
+// but does not fail the step, because vended credentials rarely allow listing uploads.
 func (o *Orphans) AbortUploads() {
 	for _, root := range o.rep.Roots {
 		minAge := o.opts.OlderThan

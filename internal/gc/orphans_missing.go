@@ -27,10 +27,12 @@ import (
 // A live file that is missing makes the table broken. It also makes orphan removal unsafe: the path in the
 // manifest may be corrupt, and the real file then looks like an orphan.
 
-// maxConfirmedFiles is how many absent files are looked up one by one.
+// maxConfirmedFiles is the most live files that are looked up individually to confirm that they are missing, after a
+// listing did not contain them.
 const maxConfirmedFiles = 100
 
-// absentFromRoots returns the live files that the listing should have contained.
+// absentFromRoots returns the hashes of the live files that should be in the listed directories, but that the listing
+// did not contain under any spelling.
 func (l *listing) absentFromRoots() map[tablepath.Hash]bool {
 	absent := map[tablepath.Hash]bool{}
 	for h, ref := range l.refs.files {
@@ -41,7 +43,9 @@ func (l *listing) absentFromRoots() map[tablepath.Hash]bool {
 	return absent
 }
 
-// absentOutsideRoots looks up one live file per directory that was not listed, and returns the missing files.
+// absentOutsideRoots spot-checks the live files outside the listed directories, by looking up one file per directory.
+// It returns the hashes of the missing files. It returns ErrSkipped if a symbolic link leads from such a file into a
+// listed directory, where the file would look like an orphan.
 func (l *listing) absentOutsideRoots(ctx context.Context, files *store.FS) (map[tablepath.Hash]bool, error) {
 	var mu sync.Mutex
 	absent := map[tablepath.Hash]bool{}
@@ -64,15 +68,19 @@ func (l *listing) absentOutsideRoots(ctx context.Context, files *store.FS) (map[
 	return absent, nil
 }
 
+// otherNameError returns the ErrSkipped for a live file that exists at path, but that the listing shows under another
+// path or not at all.
 func otherNameError(path string) error {
 	return fmt.Errorf("%s exists, but is listed under another name or not at all, so live files may look like orphans; "+
 		"if a directory was moved, replace the symbolic link with it: %w", path, outcome.ErrSkipped)
 }
 
-// checkAbsent returns ErrBroken if the head of a branch or tag lacks one of the absent files. If only older
-// snapshots lack files, as after a repair, nobody needs to act. That is only a note.
+// checkAbsent finds out whether the table is broken, given the hashes of live files that a listing or a lookup did not
+// find. It returns ErrBroken if the head of a branch or tag needs one of these files, and the file is really missing.
+// If only older snapshots lack files, as after a repair, nobody needs to act, so it only adds a note.
 //
-// It returns a file that exists although it was absent, such as one behind a symbolic link, or "".
+// unlisted is the path of one of the files that exists after all, such as a file behind a symbolic link, or "". It
+// shows that the listing is unreliable. checkAbsent modifies absent.
 func (o *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]bool) (unlisted string, _ error) {
 	if len(absent) == 0 {
 		return "", nil
@@ -103,14 +111,16 @@ func (o *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 	return cmp.Or(inHeads.unlisted, inHistory.unlisted), err
 }
 
-// lostFiles describes the absent files of some snapshots.
+// lostFiles summarizes the files that some snapshots need, but that a listing or a lookup did not find.
 type lostFiles struct {
-	count    int
+	count    int    // excludes the files that were found to exist after all
 	example  string // a file that is definitely missing, or ""
 	unlisted string // a file that exists after all, or ""
 }
 
-// findLost takes the files that the snapshots need out of absent, and looks up the first of them.
+// findLost finds out which of the files in absent the snapshots need. It removes these files from absent, so that a
+// later call does not count them again. It looks up at most maxConfirmedFiles of them, to confirm that they are
+// missing.
 func (o *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, absent map[tablepath.Hash]bool) (lost lostFiles, _ error) {
 	var mu sync.Mutex
 	var sample []string
@@ -146,7 +156,8 @@ func (o *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, abse
 	return lost, nil
 }
 
-// resolvesIntoRoots reports whether a local path is in a listed root once symbolic links are resolved.
+// resolvesIntoRoots reports whether the local file at path is in one of the listed directories once symbolic links are
+// resolved. It returns false for a file on an object store.
 func (l *listing) resolvesIntoRoots(path string) bool {
 	p := tablepath.Parse(path)
 	if p.Store != store.LocalRoot {

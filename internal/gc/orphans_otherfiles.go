@@ -18,8 +18,9 @@ func hasIcebergExtension(file string) bool {
 	return slices.Contains([]string{".parquet", ".avro", ".orc", ".puffin", ".stats"}, strings.ToLower(path.Ext(file)))
 }
 
-// icebergFiles returns a function that reports whether an Iceberg writer could have created a file, judging by
-// its extension and its directory.
+// icebergFiles returns a function that reports whether an Iceberg writer could have created a file. That is true of a
+// metadata file, and of a file with an Iceberg extension under tbl's data or metadata directory, one of its write
+// paths, or one of locations.
 func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	location := strings.TrimRight(tbl.Location(), "/")
 	coversLocation := func(dir string) bool { return tablepath.ContainsAnyDir(dir, []string{location}) }
@@ -30,7 +31,8 @@ func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	}
 }
 
-// keepOtherFiles removes from the plan, and reports, the files that no Iceberg writer would create.
+// keepOtherFiles takes out of the plan the files that no Iceberg writer would create, such as a stream's checkpoints,
+// and counts them in the report. It does nothing if IncludeOtherFiles is set.
 func (o *Orphans) keepOtherFiles(tbl *table.Table) {
 	if o.opts.IncludeOtherFiles {
 		return

@@ -23,7 +23,9 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// excludeOtherTables returns the listed directories that belong to other tables, and reports them as skipped.
+// excludeOtherTables returns the directories within the listing that belong to other tables, so that the caller keeps
+// their files. It also reports each directory as skipped. nested maps the directories of other Iceberg tables to a
+// metadata file of each. The listing itself has found the tables of other formats, such as Delta Lake.
 func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metadatafile.Header) (trees []string) {
 	exclude := func(dir, reason string) {
 		trees = append(trees, dir)
@@ -42,11 +44,16 @@ func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metada
 	return trees
 }
 
-// planPredecessors adds the metadata files of dropped tables to the plan, which already has their other files. If
-// neither the operator nor the policy gives such a table up, it takes its files out of the plan and reports their size.
+// planPredecessors decides what happens to the files of predecessors, the dropped or renamed tables that had this
+// location earlier. This table does not reference their data files and manifests, so the plan already has them.
+//
+// A predecessor counts as dropped if the operator has declared it so. With TrashDroppedTables, it also counts as
+// dropped if its newest metadata file has the minimum age, and a complete search of the catalog does not find it. The
+// metadata files of a dropped table are added to the plan. The files of any other predecessor are taken out of the
+// plan, and their size is reported.
 func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
-	// Only a fresh search without gaps shows that a table was dropped and not renamed. It loads every table, so it
-	// comes last: the run's index is enough to show that files must stay.
+	// Only a fresh search of the whole catalog shows that a table was dropped and not renamed. That search loads every
+	// table, so the cheaper searches come first: they may already show that the files must stay.
 	isIdle := func(p *ownership.Predecessor) bool { return l.isOld(p.Metadata[0]) }
 	hasDeclared := slices.ContainsFunc(predecessors, func(p *ownership.Predecessor) bool { return p.IsDeclared })
 	hasGaps := false
@@ -63,6 +70,7 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 		}
 	}
 
+	// Separate the tables that count as dropped from the tables whose files stay.
 	var kept result.DroppedTables
 	var versions []*metadatafile.Outline
 	for _, p := range predecessors {
@@ -85,6 +93,7 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 		return nil
 	}
 
+	// Take the files of the kept tables out of the plan. A renamed table may still use them.
 	command := ownership.DroppedTablesCommand(o.tbl, kept.UUIDs)
 	protected, err := filesOfVersions(ctx, o.storage, versions, nil)
 	if errors.Is(err, manifest.ErrCorrupt) {
@@ -104,6 +113,7 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	o.rep.Kept.OtherTables += o.orphans.removeFunc(keep)
 	l.recent.removeFunc(keep)
 
+	// Tell the operator how to free that space.
 	advice := "to move the files of dropped tables to the trash, set orphans.trash_dropped_tables: true"
 	if hasGaps {
 		advice = "the catalog could not be searched completely; if they were dropped, run: " + command
@@ -116,7 +126,8 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	return nil
 }
 
-// addMetadataFiles adds to the plan the dead metadata files that are old enough.
+// addMetadataFiles adds metadata files to the plan, which the caller knows to be dead. It omits the files that are too
+// young, hidden, or outside the listed directories.
 func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 	for _, file := range files {
 		if l.isOld(file) && tablepath.IsUnderAny(file.Path, l.roots) && !l.isHidden(path.Base(file.Path)) {
@@ -126,8 +137,10 @@ func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 	}
 }
 
-// planVersions checks storage for other catalog entries of this table. It adds the obsolete metadata files to the
-// plan, and takes the files of unresolved versions out of it. otherTrees are the directories of other tables.
+// planVersions examines the table's metadata files that were listed but are not in its metadata log. It returns
+// ErrSkipped if they show that another catalog entry controls the table. If one of them may be the current version of
+// another entry, the files that it references are taken out of the plan. Otherwise, the old versions and failed commits
+// are added to the plan. otherTrees are the directories of other tables, which it ignores.
 func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
 	var versions []store.Object
 	for dir, inDir := range l.metadata {
@@ -159,7 +172,9 @@ func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 	return nil
 }
 
-// searchCatalog returns ErrSkipped if the table has a second name, or if a predecessor is still in the catalog.
+// searchCatalog searches as much of the catalog as scope specifies, and returns what it has learned about the other
+// tables. It returns ErrSkipped if this table is also registered under a second name, or if one of predecessors, the
+// earlier tables in this location, is still in the catalog.
 func (o *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.Predecessor, scope ownership.Scope) (*ownership.Neighbors, error) {
 	neighbors, err := o.owner.Search(ctx, o.tbl, scope)
 	if err != nil {
@@ -173,7 +188,9 @@ func (o *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.P
 	return neighbors, nil
 }
 
-// keepImported removes from the plan the files that were restored for another table, which had imported them.
+// keepImported takes out of the plan the files that another table has imported from this table, and that a repair has
+// restored from this table's trash. This table does not reference them, so they would otherwise be removed again. The
+// record _compactor/imported.json lists them.
 func (o *Orphans) keepImported(ctx context.Context) error {
 	if o.orphans.count == 0 {
 		return nil

@@ -12,8 +12,9 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// orphanRoots returns the directories to list, which are the table's location and extra. It also
-// returns the table's write paths that these roots do not cover.
+// orphanRoots returns the directories that orphan removal lists: the table's location first, and then the directories
+// in extra that are not already covered. unlisted are the table's write paths outside those directories. It returns
+// ErrSkipped if a directory in extra is a whole store, or a parent of the table's location.
 func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, err error) {
 	location := strings.TrimRight(tbl.Location(), "/")
 	if location == "" {
@@ -44,9 +45,10 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 	return roots, unlisted, nil
 }
 
-// checkExtraLocations returns ErrSkipped for a location that is unrelated to the table. A location
-// must be under the table's location or a write path, or else contain files of the table without
-// being a parent of a write path.
+// checkExtraLocations returns ErrSkipped if one of the directories in extra, which the operator wants searched for
+// orphans, is unrelated to tbl. All of its files would look like orphans. A directory is accepted if it is under the
+// table's location or under a write path. It is also accepted if it contains files of the table, and is not a parent of
+// a write path.
 func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error {
 	declared := tablepath.WritePaths(tbl.Properties())
 	for _, e := range extra {
@@ -60,8 +62,9 @@ func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error
 	return nil
 }
 
-// unlistedDirs returns declared plus, for each object store, the common directory of the referenced
-// files outside the roots.
+// unlistedDirs returns, for the report, the directories in which the table may have files that orphan removal does not
+// list. declared are the write paths that are not listed. For each object store, it adds the common directory of the
+// referenced files outside the listed directories.
 func (r *references) unlistedDirs(declared []string) []string {
 	out := slices.Clone(declared)
 	for _, store := range slices.Sorted(maps.Keys(r.outside)) {

@@ -13,20 +13,25 @@ import (
 	"compactor/internal/trash"
 )
 
-// IsReady reports whether DeleteBatch has files to delete without another call to Stage.
+// IsReady reports whether DeleteBatch has files to delete now. If the trash is used, that requires files that Stage has
+// already copied.
 func (o *Orphans) IsReady() bool {
 	return len(o.batch) > 0 || (o.opts.GracePeriod == 0 && o.orphans.count > 0)
 }
 
-// NeedsStaging reports whether orphans remain that Stage must copy before DeleteBatch can continue.
+// NeedsStaging reports whether Stage must copy more orphans to the trash before DeleteBatch can continue. It is false
+// if no orphans remain, or if the delete budget is exhausted.
 func (o *Orphans) NeedsStaging() bool {
 	return !o.IsReady() && o.Remaining() > 0 && !o.opts.Budget.IsExhausted()
 }
 
-// Stage copies the next chunk of orphans to the trash. It needs no claim, so the time that writers wait does not depend
-// on the size of the files. It returns the files that could not be copied. They are kept even if the store is full,
-// because only their age suggests that they are dead.
+// Stage copies the next chunk of orphans to the trash, so that DeleteBatch can delete them. It needs no claim, so the
+// time that writers wait does not depend on the size of the files.
+//
+// It returns the files that could not be copied, and also an error if the whole chunk failed. Those files stay in place
+// even if the store is full, because only their age suggests that they are dead.
 func (o *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ error) {
+	// Select a chunk. Copy no more files than the budget allows to be deleted.
 	for o.orphans.count > 0 && len(o.unstaged) < trash.MaxChunkFiles {
 		o.unstaged = append(o.unstaged, o.orphans.takeBlock()...)
 	}
@@ -46,6 +51,7 @@ func (o *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 	}
 	o.unstaged = o.unstaged[len(chunk):]
 
+	// Only a file that can be restored may enter the batch to delete.
 	for _, file := range chunk {
 		switch cause := causes[file.Path]; {
 		case cause == nil:
@@ -68,12 +74,14 @@ func (o *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ 
 	return failures, context.Cause(ctx)
 }
 
+// stagingError returns the ErrPartial for orphans that cannot be copied to the trash because of cause, with advice.
 func (o *Orphans) stagingError(cause error) error {
 	return outcome.Mark(outcome.ErrPartial,
 		fmt.Errorf("move orphans of %s: %w; to delete them at once, set orphans.grace_period to 0", tablename.Of(o.tbl), cause))
 }
 
-// Close ends the deletes. It removes the copies of the files that stay in place because no request to delete them was sent.
+// Close completes the report after the last DeleteBatch. It also removes from the trash the copies of files that stay
+// in place, because no request to delete them was sent.
 func (o *Orphans) Close(ctx context.Context) {
 	o.rep.Left = o.Remaining()
 	if o.trash.Run() == "" {
@@ -97,7 +105,8 @@ func (o *Orphans) Close(ctx context.Context) {
 	o.trash.Withdraw(ctx, unused)
 }
 
-// spare reports whether a file was referenced since planning, and remembers it for Close.
+// spare reports whether a planned file must be kept, because a commit has referenced it since the plan was made. It
+// remembers such a file, so that Close removes its copy from the trash.
 func (o *Orphans) spare(file result.OrphanFile) bool {
 	if !o.isReferenced(file) {
 		return false

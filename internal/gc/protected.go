@@ -15,7 +15,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// protectedFiles is a set of files that matches every spelling of their locations.
+// protectedFiles is a set of files that must not be deleted. A lookup ignores the object store, URL escapes and extra
+// slashes, so that another spelling of a location still protects the file.
 type protectedFiles map[uint64]struct{}
 
 func (p protectedFiles) contains(location string) bool {
@@ -27,7 +28,8 @@ func (p protectedFiles) add(location string) {
 	p[tablepath.LooseHash(tablepath.Parse(location).Key)] = struct{}{}
 }
 
-// addSnapshots adds the files of the snapshots that are not among skipped.
+// addSnapshots adds the manifest lists, manifests and live files of snapshots to p. It does not read the snapshots that
+// are also in skipped.
 func (p protectedFiles) addSnapshots(ctx context.Context, reader manifest.Reader, snapshots, skipped []table.Snapshot) error {
 	visited := newReferences(nil)
 	for _, s := range skipped {
@@ -46,8 +48,9 @@ func (p protectedFiles) addSnapshots(ctx context.Context, reader manifest.Reader
 	})
 }
 
-// filesOfVersions returns the files that the versions reference. It skips the retained snapshots, whose
-// files the caller keeps anyway, and tolerates manifests that were already deleted.
+// filesOfVersions returns all files that the given metadata versions reference, so that the caller can keep them for
+// another catalog entry or table. It skips the snapshots in retained, whose files the caller keeps anyway. It tolerates
+// manifests that were already deleted.
 func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadatafile.Outline, retained []table.Snapshot) (protectedFiles, error) {
 	protected := protectedFiles{}
 	skipped := slices.Clone(retained)

@@ -30,11 +30,15 @@ type PurgeOptions struct {
 	MetadataOnly bool
 }
 
-// PurgeTrash deletes the files of tbl's trash whose grace period has ended. It needs no claim.
+// PurgeTrash permanently deletes the files in tbl's trash whose grace period has ended. It needs no claim. It does
+// nothing if the table or the catalog forbids deletes.
 //
-// PurgeTrash looks for other users again. Evidence of one stops it, but a mere doubt does not, or one broken
-// table would fill every trash. It purges nothing while a branch or tag lacks a file. It also keeps a missing file that
-// an older snapshot, or another table in the location, references. In both cases, the error wraps ErrBroken.
+// Before it deletes anything, it checks again whether someone else uses the table's files. Evidence of another user
+// stops it. A mere doubt does not, because one unreadable table in the catalog would otherwise fill every trash.
+//
+// The trash may have the only copy of a needed file. PurgeTrash therefore purges nothing while a branch or tag lacks a
+// file. It also keeps the copy of a missing file that an older snapshot, or another table in the location, references.
+// In both cases, the error wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
 	mayPurge := err == nil && ownership.MayDelete(tbl.Properties()) == nil && !o.isForbidden(files) && files.CheckScope(tbl.Location()) == nil
@@ -59,18 +63,20 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 	return purged, err
 }
 
-// trashUsers are the tables that may need a file of the trash. They are read only once a file is due.
+// trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table, and
+// the other tables that write to its location. It reads them only once a file is due to be purged.
 type trashUsers struct {
 	owner  *ownership.Checker
-	hold   records.Record
+	hold   records.Record // exists if a run has seen the table registered under a second name
 	dryRun bool
 	memory int64
 
-	own    *references // nil before the first question
+	own    *references // of the trash's own table; nil until load has succeeded
 	guests *guestFiles
 }
 
-// reference reports whether one of the tables references path.
+// reference reports whether the trash's table, or another table in its location, references the file at path. The first
+// call also checks that purging is safe at all, and returns an error if it is not.
 func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
 	if u.own == nil {
 		if err := u.load(ctx); err != nil {
@@ -83,7 +89,8 @@ func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
 	return u.guests.contains(ctx, path)
 }
 
-// load checks that the table's current version is ours and intact, and reads its references.
+// load checks that the trash may be purged, and reads the files that the table's current version references. It fails
+// if another catalog entry or system may use the table's files, or if a branch or tag lacks a file.
 func (u *trashUsers) load(ctx context.Context) error {
 	current, err := u.owner.Reload(ctx)
 	if err != nil {
@@ -91,7 +98,8 @@ func (u *trashUsers) load(ctx context.Context) error {
 	}
 	advice := "another name of the table may need its files, which compactor restore " + textfmt.ShellQuote(tablename.Of(current)) + " --all-runs puts back"
 
-	// An outage must not hide a second name that an earlier run has seen.
+	// A second name of the table may need the files of the trash. Remember such a name in the hold record, so that a
+	// catalog outage cannot hide it from a later run. Only a search without doubt removes the record.
 	neighbors, err := u.owner.Search(ctx, current, ownership.Nearest)
 	if errors.Is(err, outcome.ErrSkipped) && !u.dryRun {
 		err = errors.Join(u.hold.Touch(ctx), fmt.Errorf("%s: %w", advice, err))
@@ -111,6 +119,8 @@ func (u *trashUsers) load(ctx context.Context) error {
 		}
 	}
 
+	// Storage must show no other user either. And if a live file is missing, the trash may be the only way to repair
+	// the table.
 	if _, err := u.owner.Check(ctx, current, ownership.Request{Deletes: true}); err != nil {
 		return err
 	}

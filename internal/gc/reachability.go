@@ -15,20 +15,24 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// reachability holds what a sweep has read. Manifest lists and manifests are immutable, so the sweep
-// after the commit continues from the sweep before it and reads only the snapshots that are new. The
-// retained side only grows, which can keep more files but never fewer.
+// reachability holds the manifests of the expired and of the retained snapshots, from which a sweep computes the files
+// that only expired snapshots reference.
+//
+// Manifest lists and manifests are immutable. The sweep after the commit therefore reuses what the prediction before
+// the commit has read, and reads only the snapshots that are new. Nothing is ever removed from the retained manifests,
+// so the reuse can keep more files, but never fewer.
 type reachability struct {
 	expiredSnapshots, retainedSnapshots history.Set
 	expiredManifests, retainedManifests []iceberg.ManifestFile
 
-	listSizes  fileSizes          // of the expired snapshots
-	referenced map[string]bool    // object keys of the retained manifests and other metadata
+	listSizes  fileSizes          // of the manifest lists of the expired snapshots
+	referenced map[string]bool    // canonical paths of the retained manifests and other metadata
 	content    *contentCandidates // of all expiredManifests; nil if they need several passes
 }
 
-// readManifestLists finds the manifests of the retained and the expired snapshots. It continues from
-// earlier, which may be nil, if that has the same expired snapshots.
+// readManifestLists reads the manifest lists of the sweep's snapshots. It returns the manifests of the retained
+// snapshots, and the manifests that only expired snapshots have. earlier is the result of a previous call, or nil. If
+// earlier covers the same expired snapshots, it is updated and returned, and only the new lists are read.
 func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
 	r := earlier
 	expired := history.NewSet(s.expired)
@@ -57,8 +61,8 @@ func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*
 	return r, err
 }
 
-// unreachableContent returns, in chunks, the data and delete files that are live in a manifest of pass
-// but in no retained manifest.
+// unreachableContent returns, in chunks, the data and delete files that are live in one of the expired manifests in
+// pass, but in no retained manifest. pass is all of r.expiredManifests, or as many of them as fit in memory.
 func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS, pass []iceberg.ManifestFile) (iter.Seq[fileSizes], error) {
 	c := r.content
 	if c == nil {
@@ -79,7 +83,8 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 	}), nil
 }
 
-// contentCandidates holds the data and delete files of expired manifests, in about 80 bytes each.
+// contentCandidates holds the data and delete files that are live in expired manifests, in about 80 bytes each. Each
+// file counts as unreachable until a retained manifest turns out to reference it.
 type contentCandidates struct {
 	mu           sync.Mutex
 	files        fileQueue
@@ -87,11 +92,14 @@ type contentCandidates struct {
 	retainedRead int             // number of retained manifests that markRetained has read
 }
 
-// candidateKey identifies an object in 8 bytes. A collision can only cause a file to be kept.
+// candidateKey returns an 8-byte hash of a file's location, for large sets of files. Equivalent spellings, such as
+// s3:// and s3a://, have the same key. A collision can only cause a file to be kept.
 func candidateKey(path string) uint64 { return tablepath.Parse(path).Hash().Lo }
 
+// addExpired adds the live files of the expired manifests to c, as unreachable. It skips manifests that are missing.
 func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
-	// The snapshots before a repair must be able to expire. An overlooked entry only keeps its file.
+	// Wrong counts are tolerated, so that the snapshots before a repair can expire. An overlooked entry only keeps its
+	// file.
 	return manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
 		path := e.DataFile().FilePath()
 		key := candidateKey(path)
@@ -105,7 +113,9 @@ func (c *contentCandidates) addExpired(ctx context.Context, storage *store.FS, m
 	})
 }
 
-// markRetained marks the candidates that manifests reference. manifests must start with those of the previous call.
+// markRetained reads the retained manifests, and marks each file of c that is live in one of them as reachable, so that
+// it is kept. A repeated call reads only the manifests that were appended since the previous call, so manifests must
+// start with the same elements as before.
 func (c *contentCandidates) markRetained(ctx context.Context, storage *store.FS, manifests []iceberg.ManifestFile) error {
 	if c.files.count == 0 {
 		return nil

@@ -25,11 +25,11 @@ import (
 // hashes. Loading a newer version of the table is incremental, because manifest lists and manifests
 // are immutable.
 type references struct {
-	roots []tablepath.Path // Directories that are listed.
+	roots []tablepath.Path // Directories that orphan removal lists. Empty for other uses.
 
 	mu             sync.Mutex
 	files          map[tablepath.Hash]reference
-	stores         []string
+	stores         []string                  // The distinct object stores of the files, such as s3://bucket.
 	visited        map[tablepath.Hash]bool   // Metadata files, manifest lists and manifests that were already read.
 	perRoot        map[tablepath.Path]int    // Number of files under each root.
 	outside        map[string]string         // Common directory of the files outside the roots, by object store.
@@ -37,14 +37,18 @@ type references struct {
 	added          map[uint64]struct{}       // If non-nil, collects the loose hashes of newly added files.
 }
 
+// reference describes one file that a table references. It has what is needed to compare the file with a listing, but
+// not the path, which would take too much memory.
 type reference struct {
-	looseHash uint64
+	looseHash uint64 // Also matches other spellings of the path; see tablepath.LooseHash.
 	store     uint16 // Index into references.stores.
 	live      bool   // The file must exist: it is a manifest list, manifest, data file or delete file.
 	underRoot bool   // The file is under a listed root.
 	listed    bool   // The listing contained its exact path.
 }
 
+// newReferences returns an empty set of referenced files. roots are the directories that orphan removal will list, or
+// nil if nothing is listed.
 func newReferences(roots []string) *references {
 	dirs := make([]tablepath.Path, len(roots))
 	for i, root := range roots {
@@ -56,7 +60,9 @@ func newReferences(roots []string) *references {
 	}
 }
 
-// loadReferences returns the references of tbl or of a later version, and that version.
+// loadReferences returns the files that the table references, and the version of the table that it has read. That is
+// tbl, or a later version if a concurrent expiration has deleted one of tbl's manifests. roots are the directories that
+// the caller will list, or nil.
 func loadReferences(ctx context.Context, owner *ownership.Checker, tbl *table.Table, roots []string) (refs *references, _ *table.Table, err error) {
 	err = ReadStable(ctx, owner.Reload, tbl, func(version *table.Table) error {
 		refs = newReferences(roots)
@@ -69,8 +75,9 @@ func loadReferences(ctx context.Context, owner *ownership.Checker, tbl *table.Ta
 	return refs, tbl, nil
 }
 
-// ReadStable calls read with tbl. If a file is missing and the table has changed since it was loaded, a
-// concurrent expiration may have deleted the file, so ReadStable calls read again with the current version.
+// ReadStable calls read with tbl, and retries if a concurrent expiration may have deleted a file that read needs. That
+// is the case if read fails with fs.ErrNotExist, and reload returns a newer version of the table. read is then called
+// with that version, for at most three calls in total. ReadStable returns the error of the last call to read.
 func ReadStable(ctx context.Context, reload func(context.Context) (*table.Table, error), tbl *table.Table, read func(*table.Table) error) error {
 	const maxAttempts = 3
 	for attempt := 1; ; attempt++ {
@@ -102,6 +109,7 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 		r.add(f.Path, false)
 	}
 
+	// Add what the metadata file itself lists, unless an earlier call has read that file.
 	snapshots := meta.Snapshots()
 	loc := tbl.MetadataLocation()
 	if isNew := r.markVisited(loc); isNew && loc != "" {
@@ -134,11 +142,12 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 	return nil
 }
 
-// visitFiles calls add, concurrently, for every file that the snapshots reference. live means that the file
-// must exist. It skips the manifest lists and manifests for which isNew returns false.
+// visitFiles calls add, concurrently, for each manifest list, manifest, data file and delete file that the snapshots
+// reference. It skips the manifest lists and manifests for which isNew returns false. live tells add that the file must
+// exist. It is false only for the data file that a delete file refers to, which may be gone.
 //
-// Expiration has a walk of its own (see reachability). It needs the difference between two sets of
-// snapshots, and keeps only the smaller one in memory.
+// Expiration has a walk of its own (see reachability). It needs the difference between two sets of snapshots, and keeps
+// only the smaller set in memory.
 func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.Snapshot, isNew func(path string) bool, add func(path string, live bool)) error {
 	var lists []table.Snapshot
 	for _, s := range snapshots {
@@ -178,13 +187,15 @@ func visitEntries(ctx context.Context, reader manifest.Reader, snapshots []table
 	return reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) { visit(e) })
 }
 
-// contains reports whether path is referenced, under an equivalent spelling.
+// contains reports whether the table references the file at path. Equivalent spellings, such as s3:// and s3a://, count
+// as the same file.
 func (r *references) contains(path string) bool {
 	_, found := r.files[tablepath.Parse(path).Hash()]
 	return found
 }
 
-// markVisited records an immutable file and reports whether it still has to be read.
+// markVisited records that the metadata file, manifest list or manifest at path is being read. It returns true the
+// first time, and false if the file was already recorded and need not be read again.
 func (r *references) markVisited(path string) bool {
 	h := tablepath.Parse(path).Hash()
 	known := r.visited[h]
@@ -192,7 +203,8 @@ func (r *references) markVisited(path string) bool {
 	return !known
 }
 
-// add records a referenced file. live means that the file must exist. It is safe for concurrent use.
+// add records that the table references the file at path. live means that the file must exist, so that its absence
+// makes the table broken. A file stays live once any call has said so. add is safe for concurrent use.
 func (r *references) add(path string, live bool) {
 	if path == "" {
 		return
@@ -208,6 +220,7 @@ func (r *references) add(path string, live bool) {
 		return
 	}
 
+	// Only a hash of the path is kept, so record now whatever depends on the path itself.
 	loose := tablepath.LooseHash(p.Key)
 	underRoot := slices.ContainsFunc(r.roots, p.IsUnder)
 	if !known {
@@ -235,7 +248,8 @@ func (r *references) add(path string, live bool) {
 	}
 }
 
-// recordOutsideRoots widens the common directory of the files outside the roots to include p.
+// recordOutsideRoots notes a referenced file p that is outside the listed directories. For each object store, r keeps
+// only the deepest directory that contains all such files, which the report names as not searched.
 func (r *references) recordOutsideRoots(p tablepath.Path) {
 	dir := p.Key[:strings.LastIndexByte("/"+p.Key, '/')]
 	common, known := r.outside[p.Store]
@@ -249,7 +263,8 @@ func (r *references) recordOutsideRoots(p tablepath.Path) {
 	r.outside[p.Store] = common
 }
 
-// markListed records that an object was listed and reports whether its exact path is referenced.
+// markListed records that a listing contained the file whose path has the hash h, and reports whether the table
+// references that file.
 func (r *references) markListed(h tablepath.Hash) bool {
 	ref, referenced := r.files[h]
 	if referenced && !ref.listed {
@@ -259,9 +274,12 @@ func (r *references) markListed(h tablepath.Hash) bool {
 	return referenced
 }
 
-// missing returns the object store of each referenced file that was listed only under one of
-// aliases, by loose hash. It also returns the number of live files under the roots and how many of
-// them were listed.
+// missing compares the references with a finished listing. aliases are the loose hashes (tablepath.LooseHash) of the
+// listed objects that resemble a referenced file, but are spelled differently.
+//
+// The map has the referenced files that were listed only under such another spelling. It maps the loose hash of each to
+// the object store that the table's metadata names. live is the number of live files that the listing should contain,
+// and found is how many of them it did contain.
 func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]string, live, found int) {
 	missing = map[uint64]string{}
 	for _, ref := range r.files {

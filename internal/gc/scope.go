@@ -19,12 +19,15 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// The store enforces where a table may delete files (store.FS.WithScope). This file tells the operator how to permit more.
+// The store enforces where a table may delete files (store.FS.WithScope). This file tells the operator how to
+// permit more.
 
-// maxAdvisedDirs limits the directories in one line of advice.
+// maxAdvisedDirs is the most directories of imported files that one message advises the operator to permit deletes in.
 const maxAdvisedDirs = 10
 
-// checkLocation returns ErrSkipped if the table's location, which has its trash and its records, is out of scope.
+// checkLocation returns ErrSkipped, with advice, if compactor may not delete files in tbl's own location. That happens
+// if the current metadata file is elsewhere, so that nothing shows that the location belongs to the table. A step
+// cannot continue then, because the trash and compactor's records are in that location.
 func checkLocation(ctx context.Context, owner *ownership.Checker, files *store.FS, tbl *table.Table) error {
 	if files.CheckScope(tbl.Location()) == nil {
 		return nil
@@ -38,8 +41,9 @@ func checkLocation(ctx context.Context, owner *ownership.Checker, files *store.F
 		strings.TrimRight(tbl.Location(), "/"), locationsAdvice(ctx, owner, tbl, dirs), outcome.ErrSkipped)
 }
 
-// locationsAdvice returns the line of configuration that adds dirs to the table's scope, and says what that permits. It
-// omits the directories of other tables, whose live files the line would let this table delete.
+// locationsAdvice returns advice on how to let compactor delete tbl's files in dirs: the line to add to the
+// configuration file, and a warning about what the line permits. The line omits the directories of other tables,
+// because it would let this table delete their live files. The advice names those tables instead.
 func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, dirs []string) string {
 	var clauses, unowned []string
 	for _, dir := range tablepath.DistinctDirs(dirs) {
@@ -63,16 +67,18 @@ func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.T
 	return strings.Join(clauses, "; ")
 }
 
-// OutsideAdvice says how to delete the expired files that are out of scope. It is zero if there are none.
+// OutsideAdvice tells the operator how to permit deleting the expired files that were kept because they are outside the
+// table's directories. It is zero if there are no such files.
 type OutsideAdvice struct {
 	Text string
-	// NeedsOperator is true if the table writes to their location, so that they pile up until the operator
-	// acts. Imported files belong to someone else, and may stay.
+	// NeedsOperator is true if the table itself writes to the location of the files, so that they pile up until the
+	// operator acts. It is false for imported files, which belong to someone else and may stay.
 	NeedsOperator bool
 }
 
-// newOutsideAdvice covers only the table's own files if there are any, so that following it deletes no imported file.
-// files must not be empty.
+// newOutsideAdvice returns the advice for files, which are expired files that were kept because they are outside tbl's
+// directories. If the table's own writers have created some of them, the advice covers only those, so that following it
+// deletes no imported file. files must not be empty, and is modified.
 func newOutsideAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, files []string) OutsideAdvice {
 	slices.Sort(files)
 	files = slices.Compact(files)
@@ -104,14 +110,15 @@ func newOutsideAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.
 // hashedDirs matches the directories that write.object-storage.enabled creates since Iceberg 1.7.
 var hashedDirs = regexp.MustCompile(`/([01]{4}/){3}[01]{8}[/-]`)
 
-// writePathOf returns the write path in which the table's writers seem to have created a file, or "".
+// writePathOf returns the write path of tbl, such as its write.data.path, in which the table's own writers seem to have
+// created a file. It returns "" if the file seems to have been imported.
 func writePathOf(tbl *table.Table, file string) string {
 	if store.IsAmbiguous(file) {
 		return "" // No location permits deleting it.
 	}
 
-	// A write path above the table's location also holds its neighbors, from which the table may have imported the file.
-	// Before Iceberg 1.7, a hashed path is recognizable only by the last two elements of the table's location.
+	// A write path above the table's location also holds its neighbors, from which the table may have imported the
+	// file. Before Iceberg 1.7, a hashed path is recognizable only by the last two elements of the table's location.
 	parent, base := path.Split(strings.TrimRight(tbl.Location(), "/"))
 	isHashed := hashedDirs.MatchString(file) || strings.Contains(file, "/"+path.Base(parent)+"/"+base+"/")
 	for _, dir := range tablepath.WritePaths(tbl.Properties()) {
@@ -124,7 +131,8 @@ func writePathOf(tbl *table.Table, file string) string {
 	return ""
 }
 
-// dirAbovePartitions returns the directory of a file, without the elements that name its partition.
+// dirAbovePartitions returns the directory of a file, without the trailing elements that name its partition. For
+// s3://b/data/day=1/hour=2/f.parquet, that is s3://b/data.
 func dirAbovePartitions(file string) string {
 	dir := tablepath.Parent(file)
 	for strings.Contains(path.Base(dir), "=") {

@@ -31,14 +31,15 @@ import (
 // maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
 const maxFailuresShown = 20
 
-// statChunkSize is the number of existence checks between comparisons with the budget.
+// statChunkSize is how many files a sweep with a delete budget checks for existence at a time. It stops checking once
+// it has found more files than the budget allows.
 const statChunkSize = 512
 
-// maxLookups limits the requests that a sweep sends only to make its counts exact.
+// maxLookups is the most files whose size and existence a sweep looks up only to make its report exact.
 const maxLookups = 10_000
 
-// defaultSweepBatch is the number of live entries of expired manifests that are examined per pass.
-// It limits a pass to about 100 MiB of memory.
+// defaultSweepBatch is the default of CleanupOptions.Batch: how many live entries of expired manifests a sweep holds in
+// memory at a time. One million entries take about 100 MiB.
 const defaultSweepBatch = 1_000_000
 
 // sweep is the plan to delete the files that are reachable only from expired snapshots.
@@ -64,47 +65,52 @@ const defaultSweepBatch = 1_000_000
 type sweep struct {
 	opts    CleanupOptions
 	log     zerolog.Logger
-	note    func(string) // see Cleanup.Notes
+	note    func(string) // adds a message to Cleanup.Notes
 	storage *store.FS
 	trash   *trash.Trash
 
-	gracePeriod time.Duration // 0 deletes files at once
-	expired     []table.Snapshot
-	statistics  []string         // files of the expired snapshots
-	recorded    []string         // see pendingDelete.Outside
-	current     *table.Table     // loaded after the commit
+	// gracePeriod is how long the files stay in the trash. Zero deletes them at once.
+	gracePeriod time.Duration
+	expired     []table.Snapshot // the snapshots whose files are to be deleted
+	statistics  []string         // statistics files of the expired snapshots
+	recorded    []string         // dead files that earlier sweeps had to keep; see pendingDelete.Outside
+	current     *table.Table     // the table as loaded after the commit
 	retained    []table.Snapshot // snapshots of current
-	scan        *reachability
+	scan        *reachability    // the manifests of the expired and the retained snapshots
 
-	atBoundary protectedFiles // see pendingDelete.Boundary
+	atBoundary protectedFiles // files of snapshots that were retained, but have expired since
 	unresolved []string       // metadata files that another catalog may use
-	protected  protectedFiles // referenced by an unresolved version
-	guests     *guestFiles
+	protected  protectedFiles // files that one of the unresolved metadata files references
+	guests     *guestFiles    // files of other tables that write to the table's location
 
-	isResumed         bool // an earlier run may have deleted some of the files
-	lookups           int  // how many requests measure may still send
-	hasKeptUnresolved bool
-	outside           []string // the first dead files that are out of scope
+	isResumed         bool     // an earlier run may have deleted some of the files
+	lookups           int      // how many more files measure may look up
+	hasKeptUnresolved bool     // a dead file was kept because it is in protected
+	outside           []string // the first dead files outside the directories that permit deletes
 }
 
-// stage is the kind of the files in a batch, in the order of their deletion.
+// stage is a kind of file that a sweep deletes. The constants are in the order of deletion: a file is deleted before
+// the file that references it, so that an interrupted sweep can still find it.
 type stage int
 
 const (
-	stageContent   stage = iota // data and delete files of one pass
-	stageManifests              // of the same pass
+	stageContent   stage = iota // the data and delete files of one group of expired manifests
+	stageManifests              // those manifests themselves
 	stageStatistics
 	stageManifestLists
 )
 
-// batch is a part of the unreachable files. All of them may not fit in memory at once.
+// batch holds unreachable files of one kind, which a sweep deletes together. A sweep works in batches because all of
+// its files may not fit in memory at once.
 type batch struct {
 	stage stage
 	paths []string
-	sizes fileSizes
+	sizes fileSizes // by path; some sizes may be unknown
 }
 
-// newSweep plans the sweep of pending deletes. It reads the manifest lists, and finds the files that must be kept.
+// newSweep plans the deletion of the files of the snapshots that pending lists. current is the table without those
+// snapshots, and retained are all snapshots that it still has. newSweep reads the manifest lists and finds the files
+// that must be kept, but deletes nothing. It fails if an expired snapshot is among retained.
 func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained []table.Snapshot, pending []*pendingDelete) (*sweep, error) {
 	storage, err := tableio.Open(ctx, current)
 	if err != nil {
@@ -116,6 +122,7 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		guests: newGuestFiles(c.guests), note: c.note, trash: c.trash, gracePeriod: c.gracePeriod(),
 	}
 
+	// Merge the pending deletes, so that the retained snapshots are read only once for all of them.
 	var boundary []table.Snapshot
 	for _, r := range pending {
 		if r.hasAny(history.IDs(retained)) { // The table may have been restored since the commit.
@@ -128,6 +135,8 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
 
+	// The cleanup record is untrusted, so check the files that it names against the table. Then collect the files that
+	// another catalog entry may still need.
 	if s.recorded, err = confirmDead(ctx, current, s.recorded); err != nil {
 		return nil, err
 	}
@@ -135,20 +144,23 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		return nil, err
 	}
 
-	// A repair may have expired a boundary snapshot because of its wrong counts.
+	// Collect the files of the snapshots that our commit retained, and that someone else has expired since. Those files
+	// are not ours to delete. Wrong counts are tolerated, because they may be why a repair expired the snapshot.
 	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
 	s.atBoundary = protectedFiles{}
 	if err := s.atBoundary.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
 		return nil, err
 	}
 
+	// Read the manifest lists, except those that Predict has already read.
 	earlier := c.predicted
 	c.predicted = nil
 	s.scan, err = s.readManifestLists(ctx, earlier)
 	return s, err
 }
 
-// confirmTrash gives up the grace period if no trash is possible, unless the options require one.
+// confirmTrash tests whether the trash can be used, before the sweep moves files to it. If it cannot, the sweep falls
+// back to deleting files at once. If the operator has required the trash, confirmTrash returns ErrSkipped instead.
 func (s *sweep) confirmTrash(ctx context.Context) error {
 	if s.gracePeriod == 0 || s.opts.isForbidden(s.storage) {
 		return nil
@@ -164,7 +176,8 @@ func (s *sweep) confirmTrash(ctx context.Context) error {
 	return nil
 }
 
-// giveUpTrash makes the rest of the sweep delete files at once, because space must still be freed.
+// giveUpTrash makes the rest of the sweep delete files at once, because space must be freed even without a trash. cause
+// says why the trash cannot be used, and appears in a note for the operator.
 func (s *sweep) giveUpTrash(cause error) {
 	if store.IsFull(cause) && s.gracePeriod > 0 { // Unlike the other causes, it is new to the operator, so even a quiet run says so.
 		s.log.Error().Msg("the object store is full; deleting expired files without the trash")
@@ -173,8 +186,9 @@ func (s *sweep) giveUpTrash(cause error) {
 	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(cause))
 }
 
-// execute deletes the files, or moves them to the trash if there is a grace period, and adds the counts to files. It
-// reports whether no work remains for a later run.
+// execute deletes the unreachable files, or moves them to the trash if there is a grace period. It adds the counts to
+// files. isComplete is false if a failure, the delete budget or the deadline has left files for a later run. If the
+// catalog forbids deletes, execute only counts the files.
 func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplete bool, _ error) {
 	if s.opts.isForbidden(s.storage) {
 		err := s.list(ctx, files)
@@ -185,14 +199,15 @@ func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplet
 		return false, err
 	}
 
-	// Files that an earlier run has moved must not fill the chunks, or a run with a deadline might move no others.
+	// With the trash, a resumed sweep looks up every file, and drops those that an earlier run has moved. Otherwise
+	// they would fill the first chunks, and a run with a deadline might never reach the other files.
 	s.lookups = maxLookups
 	if s.gracePeriod > 0 {
 		s.lookups = math.MaxInt
 	}
 
-	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same
-	// holds for a manifest list. Passes are independent of each other.
+	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same holds for a
+	// manifest list. A pass covers one group of expired manifests, and a failure in one pass does not stop the next.
 	d := &deletion{sweep: s, files: files}
 	complete, passComplete := true, true
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
@@ -214,7 +229,8 @@ func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplet
 	return complete && passComplete && err == nil, err
 }
 
-// list counts the files and lists the first of them. The debug log has the others.
+// list reports what the sweep would delete, without deleting anything. It adds the counts and the first result.MaxPaths
+// paths to files, and writes the other paths to the debug log.
 func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	if s.opts.isForbidden(s.storage) {
 		files.LeftCode = result.LeftDeletesDisabled
@@ -222,6 +238,9 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	if s.opts.DryRun {
 		s.lookups = maxLookups
 	}
+
+	// The files of an earlier expiration look like orphans. Collect them, so that a dry run of orphan removal does not
+	// report them a second time.
 	if s.opts.DryRun && s.isResumed {
 		files.Unreferenced = result.PathHashes{}
 	}
@@ -240,8 +259,9 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	})
 }
 
-// forEachBatch passes visit the files of each batch that the table owns, and counts them in files as
-// planned and left. It lists up to maxOutside of the other files.
+// forEachBatch calls visit with each batch of unreachable files, in the order of deletion, after dropping the files
+// that must be kept. Before each call, it counts the batch in files as planned and not yet deleted. It also lists in
+// files up to maxOutside paths that are kept because they are outside the table's directories.
 func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
 	if s.gracePeriod > 0 && !files.Trash.IsUsed {
 		// An earlier sweep of this step may have deleted its files at once, which has made room for the trash.
@@ -269,8 +289,9 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 	return nil
 }
 
-// measure finds the sizes of statistics files and of recorded files, which no manifest has, and removes from b the
-// files that an earlier run has deleted.
+// measure looks up the files of b in the store, so that the report is exact. It adds their sizes to b, and removes the
+// files that no longer exist. It sends requests only if an earlier run may have deleted some of the files, or if no
+// manifest has recorded their sizes, as for statistics files. It looks up no more files than s.lookups allows.
 func (s *sweep) measure(ctx context.Context, b *batch) {
 	isCheckedLater := s.opts.Budget != nil && !s.opts.DryRun // by limitToBudget
 	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && len(b.sizes) > 0 {
@@ -284,8 +305,16 @@ func (s *sweep) measure(ctx context.Context, b *batch) {
 	b.paths = slices.DeleteFunc(b.paths, func(path string) bool { return missing[path] })
 }
 
-// batches yields the unreachable files in the order of their deletion. It ends with the first read
-// error, because a partial view of the table cannot show that a file is unreachable.
+// batches yields the files that only the expired snapshots reference, in the order of their deletion. It ends with the
+// first read error, because a partly read table cannot show that a file is unreachable.
+//
+// For example, snapshot S1 has the manifest M1 with the live files a and b. S2 replaces a with c, and has the manifest
+// M2 with b and c. Once S1 has expired, batches yields a, then M1, and then the manifest list of S1. The file b stays,
+// because M2 references it.
+//
+// To limit memory, the expired manifests are examined in passes of one million live entries by default. Five manifests
+// of 400,000 entries each take three passes, of two, two and one manifests. Each pass yields its data and delete files,
+// and then its manifests. Statistics files and manifest lists follow the last pass.
 func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	liveEntries := func(m iceberg.ManifestFile) int64 {
 		return int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
@@ -295,6 +324,7 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 			return yield(batch{stage, unreferencedPaths(paths, s.scan.referenced), sizes}, nil)
 		}
 
+		// The files that the cleanup record lists by name depend on no manifest.
 		if !yieldUnreferenced(stageContent, s.recorded, fileSizes{}) {
 			return
 		}
@@ -321,6 +351,7 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 			}
 		}
 
+		// The manifest lists come last, because a later run starts from them to find everything else.
 		var lists []string
 		for _, snap := range s.expired {
 			lists = append(lists, snap.ManifestList)
@@ -331,7 +362,11 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	}
 }
 
-// filterOwned returns the paths that may be deleted, and reports the other paths.
+// filterOwned returns those of the unreachable paths that the sweep may delete. It drops a file that is outside the
+// directories that permit deletes, or in compactor's own directory. It also drops a file that another catalog entry,
+// another table, or a snapshot that someone else has expired may need.
+//
+// It counts the files outside the permitted directories in files, and lists up to maxOutside of them there.
 func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
 		switch {
@@ -354,7 +389,9 @@ func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.F
 	return own
 }
 
-// keepsForGuest reports whether another table in the same location may need a file, and notes why.
+// keepsForGuest reports whether the file at path must be kept because another table that writes to the same location
+// references it. The result is also true if that table cannot be read, because the file might be one of its live files.
+// In both cases, it adds a note for the operator.
 func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
 	isUsed, err := s.guests.contains(ctx, path)
 	switch {
@@ -366,15 +403,16 @@ func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
 	return isUsed || err != nil
 }
 
-// deletion is the progress of sweep.execute.
+// deletion carries out the deletes of one call to sweep.execute. It counts them, and remembers why files remain.
 type deletion struct {
 	sweep   *sweep
-	files   *result.FileSweep
-	limit   result.LeftCode // the limit that was reached, or 0
-	failure error           // the first
+	files   *result.FileSweep // receives the counts
+	limit   result.LeftCode   // whether the delete budget or the deadline was reached; 0 if neither
+	failure error             // the first failed delete or lookup, or nil
 }
 
-// delete deletes files or moves them to the trash, and reports whether all of them are gone.
+// delete deletes the files of b, or moves them to the trash, and reports whether all of them are gone. The result is
+// false if a delete failed, if ctx ended, or if the delete budget or the deadline was reached.
 func (d *deletion) delete(ctx context.Context, b batch) bool {
 	s, files := d.sweep, d.files
 	paths, complete := d.limitToBudget(ctx, b)
@@ -409,6 +447,7 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 			}
 		}
 
+		// Remove the chunk. A delete that fails after ctx has ended was interrupted, so it counts as left, not failed.
 		failures := d.dispose(ctx, chunk, b.sizes)
 		files.Deleted += len(chunk) - len(failures)
 		files.DeletedBytes += b.sizes.sum(chunk)
@@ -450,7 +489,9 @@ func (d *deletion) fail(err error) {
 	}
 }
 
-// dispose moves files to the trash or deletes them, and returns the files that remain.
+// dispose moves the files at paths to the trash, or deletes them if the sweep does not use the trash. It returns the
+// files that are still in place. A file that the trash cannot hold, as on a full store, is deleted at once unless the
+// operator has required the trash.
 func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
 	s, rep := d.sweep, &d.files.Trash
 	if !rep.IsUsed {
@@ -480,7 +521,8 @@ func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes)
 	return append(failures, d.bypassTrash(ctx, uncopyable, sizes)...)
 }
 
-// bypassTrash deletes files at once in a step that also uses the trash, and returns the files that remain.
+// bypassTrash deletes files at once, although the step moves other files to the trash. It counts them separately, so
+// that the report can say how many cannot be restored. It returns the files that could not be deleted.
 func (d *deletion) bypassTrash(ctx context.Context, paths []string, sizes fileSizes) []store.DeleteFailure {
 	rep := &d.files.Trash
 	rep.Bypassed += len(paths)
@@ -493,9 +535,9 @@ func (d *deletion) bypassTrash(ctx context.Context, paths []string, sizes fileSi
 	return failures
 }
 
-// limitToBudget returns the paths that fit in the delete budget and reports whether all of them fit.
-// With a limit, it skips missing files, so that the budget is not spent on files that an earlier run
-// already deleted.
+// limitToBudget returns as many paths of b as the delete budget allows, without reserving them. complete is false if
+// files had to be left out, or if a lookup failed. If there is a budget, it omits the files that no longer exist, so
+// that the budget is not spent on files that an earlier run has deleted.
 func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []string, complete bool) {
 	budget, paths := d.sweep.opts.Budget, b.paths
 	if budget == nil {
@@ -522,8 +564,8 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 	return selected, true
 }
 
-// referencedMetadata returns the object keys of the table's metadata files, manifest lists and
-// statistics files.
+// referencedMetadata returns the canonical paths of the metadata files, manifest lists and statistics files that the
+// table still references, and that the sweep must therefore keep.
 func (s *sweep) referencedMetadata() map[string]bool {
 	meta := s.current.Metadata()
 	referenced := map[string]bool{tablepath.Canonical(s.current.MetadataLocation()): true}
@@ -539,7 +581,8 @@ func (s *sweep) referencedMetadata() map[string]bool {
 	return referenced
 }
 
-// unreferencedPaths returns the paths that are not in referenced, sorted and without duplicates.
+// unreferencedPaths returns the nonempty paths that are not in referenced, sorted and without duplicates. The keys of
+// referenced are canonical paths, so equivalent spellings of a location match.
 func unreferencedPaths(paths []string, referenced map[string]bool) []string {
 	var out []string
 	seen := map[string]bool{}

@@ -21,8 +21,9 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// Measure is like Find, and also sets the Usage of the counts. It lists the table even if deletes are forbidden.
-// head, which may be nil, is the snapshot whose files count as live data.
+// Measure is like Find, and also adds up how the table's storage is used, by live data, history, metadata, trash and
+// orphans. Counts returns the sums as Usage. The files of the snapshot head count as live data; head may be nil. If
+// deletes are forbidden, Measure still lists the table, and then returns that error.
 func (o *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Snapshot) (err error) {
 	forbidden := o.openForDelete(ctx, tbl)
 	if o.storage, err = tableio.Open(ctx, tbl); err == nil {
@@ -45,14 +46,17 @@ func (o *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Sna
 	return cmp.Or(forbidden, err)
 }
 
-// usageTally counts the listed files whose kind does not depend on the search for orphans.
+// usageTally adds up the sizes of listed objects by kind, such as live data, history, metadata and trash. Orphans are
+// added after the listing, by Orphans.countOrphans.
 type usageTally struct {
 	result.Usage
 
-	live, statistics result.PathHashes
-	recordsDir       tablepath.Path
+	live, statistics result.PathHashes // the files of the current snapshot, and all statistics files
+	recordsDir       tablepath.Path    // the table's _compactor directory
 }
 
+// newUsageTally returns an empty tally for tbl. It reads the manifests of head, whose files count as live data. head
+// may be nil.
 func newUsageTally(ctx context.Context, files *store.FS, tbl *table.Table, head *table.Snapshot) (*usageTally, error) {
 	u := &usageTally{live: result.PathHashes{}, statistics: result.PathHashes{}, recordsDir: tablepath.ParseDir(records.Dir(tbl.Location()))}
 	for _, f := range history.StatisticsFiles(tbl.Metadata()) {
@@ -71,6 +75,8 @@ func newUsageTally(ctx context.Context, files *store.FS, tbl *table.Table, head 
 	})
 }
 
+// add adds the size of the listed object o to the total, and to the sum for its kind. An unreferenced file usually
+// counts only toward the total, because it is not yet known to be an orphan.
 func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
 	p := tablepath.Parse(o.Path)
 	key := candidateKey(o.Path)
@@ -100,7 +106,9 @@ func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
 	}
 }
 
-// countOrphans adds to the usage the planned files, and the files that are still too recent for the plan.
+// countOrphans adds the orphans of any age to the storage usage: the files of the plan, and the files that are still
+// too young to be deleted. It omits the files under otherTrees, which are the directories of other tables. It also
+// omits the files that are kept for predecessors, the earlier tables in this location.
 func (o *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) {
 	add := func(bytes int64) {
 		o.usage.OrphanFiles++

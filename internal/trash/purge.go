@@ -16,12 +16,14 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// purgeBatchSize is the number of due objects that are held in memory.
+// purgeBatchSize is how many objects of the trash a purge collects in memory before it deletes them.
 const purgeBatchSize = 4000
 
-// Budget limits deletes. gc.Budget describes the methods.
+// Budget limits the number of deletes in a run. gc.Budget implements it.
 type Budget interface {
+	// Reserve deducts up to n deletes, and returns how many the caller may attempt.
 	Reserve(n int) int
+	// IsExhausted reports whether no more deletes are allowed.
 	IsExhausted() bool
 }
 
@@ -29,16 +31,21 @@ type Budget interface {
 type PurgeOptions struct {
 	// All also purges the files whose grace period has not ended.
 	All bool
-	// GracePeriod applies to the runs of release 0.1, which stored none.
+	// GracePeriod applies only to the files that release 0.1 has moved to the trash. Later releases store the grace
+	// period with the files.
 	GracePeriod time.Duration
-	DryRun      bool
-	Budget      Budget
-	// IsReferenced reports whether a table references a path. It is called only if an object is due.
+	// DryRun counts the files without deleting them.
+	DryRun bool
+	// Budget limits the deletes. It must not be a nil interface.
+	Budget Budget
+	// IsReferenced reports whether a table references the file that was at path. If so, and the file is missing, its
+	// copy is kept. It is called only for files whose grace period has ended, and an error stops the purge.
 	IsReferenced func(path string) (bool, error)
 }
 
-// purge deletes the objects of the trash whose grace period has ended. It needs no claim, because no
-// table references them. Purging a list of object versions leaves the versions to the bucket's lifecycle rules.
+// purge holds the state of one call to Trash.Purge, which deletes the objects of the trash whose grace period has
+// ended. It needs no claim, because no table references those objects. On a versioned bucket, it deletes only the
+// trash's lists of object versions, and leaves the versions themselves to the bucket's lifecycle rules.
 type purge struct {
 	trash *Trash
 	opts  PurgeOptions
@@ -47,14 +54,16 @@ type purge struct {
 	due []dueObject // not yet deleted
 }
 
+// dueObject is an object of the trash whose grace period has ended, and that is about to be deleted.
 type dueObject struct {
 	trashObject
 
-	files int
+	files int // how many files it stands for: one for a copy, any number for a list of object versions
 }
 
-// Purge deletes as many due files as the budget allows. If none is due, it sends one request. The counts are
-// valid after an error, which wraps ErrPartial.
+// Purge permanently deletes the files of the trash whose grace period has ended, as far as the budget allows. It keeps
+// the copy of a file that a table references and lacks, and counts it as Needed. If no file is due, it sends only one
+// request. The counts are also valid after an error, which wraps ErrPartial.
 func (t *Trash) Purge(ctx context.Context, o PurgeOptions) (result.Purge, error) {
 	p := &purge{trash: t, opts: o}
 	err := p.scan(ctx)
@@ -67,7 +76,11 @@ func (t *Trash) Purge(ctx context.Context, o PurgeOptions) (result.Purge, error)
 	return p.rep, nil
 }
 
+// scan lists the trash, and queues the objects whose grace period has ended and that no table needs. It deletes them
+// whenever purgeBatchSize objects are queued. The caller must call flush for the rest.
 func (p *purge) scan(ctx context.Context) error {
+	// The name of a run's directory shows when its files can first be due, so one request can rule out the full
+	// listing.
 	runs, err := p.trash.storage.WithContext(ctx).ListDirs(p.trash.Dir())
 	if err != nil && !store.CannotList(err) {
 		return err
@@ -88,6 +101,8 @@ func (p *purge) scan(ctx context.Context) error {
 			continue
 		}
 
+		// Keep an object that has the only copy of a needed file. A corrupt list of versions restores nothing, so it is
+		// purged.
 		files, err := p.trash.filesOf(ctx, o)
 		if err != nil && !errors.Is(err, errCorruptRecord) {
 			return err
@@ -111,16 +126,22 @@ func (p *purge) scan(ctx context.Context) error {
 	return nil
 }
 
-// isDue reports whether the grace period of an object of r has ended. The run has its time by a client's
-// clock, and the object by the store's, except that a hard link keeps its old time. Both must be old.
+// isDue reports whether an object that the run r has put in the trash may be purged. modified is the object's
+// modification time, and now is the time of the listing, both by the store's clock. With PurgeOptions.All, every object
+// is due. Otherwise, an object with unknown times is never due.
+//
+// The grace period must have passed both since the run started and since the object was modified. Neither is enough
+// alone: the start comes from a client's clock, and a hard link keeps the time of the original file. For example, a run
+// starts on January 1 at 12:00 with a grace period of 7 days, and writes a copy at 14:00. That copy is due on January 8
+// at 14:00.
 func (p *purge) isDue(r run, modified, now time.Time) bool {
 	hasAge := !modified.IsZero() && !now.IsZero()
 	age := min(now.Sub(r.started), now.Sub(modified))
 	return p.opts.All || (hasAge && age >= cmp.Or(r.gracePeriod, p.opts.GracePeriod))
 }
 
-// countNeeded counts the files that the table references and lacks. A writer can commit a file after it was
-// taken for an orphan, and the trash then has the only copy.
+// countNeeded returns how many of the files a table references, although they are missing from their original paths. A
+// writer can commit a file after it was taken for an orphan, and the trash then has the only copy.
 func (p *purge) countNeeded(files []File) (needed int, _ error) {
 	for _, f := range files {
 		isReferenced, err := p.opts.IsReferenced(f.Path)
@@ -141,7 +162,8 @@ func (p *purge) countNeeded(files []File) (needed int, _ error) {
 	return needed, nil
 }
 
-// flush deletes the due objects and counts their files.
+// flush deletes the objects that scan has queued, as far as the budget allows, and counts their files as purged. A dry
+// run only counts them.
 func (p *purge) flush(ctx context.Context) error {
 	due := p.due
 	p.due = nil

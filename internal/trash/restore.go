@@ -20,24 +20,27 @@ import (
 // maxRecordBytes limits the size of a list of object versions, which has a few thousand paths.
 const maxRecordBytes = 32 << 20
 
-// File is a file that the trash has kept.
+// File is a removed file that can be restored, either from a copy in the trash or from an object version that the
+// bucket has kept.
 type File struct {
 	Path      string // where the file was
 	Bytes     int64
-	Run       string
+	Run       string    // name of the run that moved the file to the trash; empty for a PreviousVersion
 	TrashedAt time.Time // when the run started, or the version was deleted
 	Due       time.Time // when its grace period ends; zero if the run has not stored that
 
-	copyPath  string // empty for an object version
-	versionID string
+	copyPath  string // where the copy is; empty for an object version
+	versionID string // of the object version; empty for a copy
 }
 
-// PreviousVersion returns a File for a noncurrent version of the object at path.
+// PreviousVersion returns a File with which Trash.Restore can restore v, a noncurrent version of the object at path.
+// The trash need not have a record of that version, so this also recovers a file that another tool has deleted.
 func PreviousVersion(path string, v *store.Version) File {
 	return File{Path: path, Bytes: v.Size, TrashedAt: v.DeletedAt, versionID: v.ID}
 }
 
-// trashObject is a copy or a list of object versions.
+// trashObject is an object in the trash directory, with its path split into RUN/SECTION/NAME. It is either the copy of
+// one removed file, or a list of the object versions of many removed files.
 type trashObject struct {
 	store.Object
 
@@ -60,6 +63,8 @@ func (t *Trash) objects(ctx context.Context) iter.Seq2[trashObject, error] {
 	}
 }
 
+// parseObject splits the path of an object that was listed in the trash. ok is false if compactor would not have
+// written an object with that path, or if the path leads out of the table's location.
 func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 	parts := strings.SplitN(strings.TrimPrefix(o.Path, t.Dir()+"/"), "/", 3)
 	if len(parts) < 3 || t.storage.WithScope(t.location).CheckScope(o.Path) != nil {
@@ -75,7 +80,9 @@ func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 // errCorruptRecord means that a list of object versions cannot be decoded.
 var errCorruptRecord = errors.New("corrupt list of object versions")
 
-// filesOf returns the files that an object of the trash stands for.
+// filesOf returns the removed files that the object o can restore: one file for a copy, and all listed files for a list
+// of object versions. It reads such a list from the store. The error wraps errCorruptRecord if the list cannot be
+// decoded.
 func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 	file := File{Bytes: o.Size, Run: o.run.name, TrashedAt: o.run.started, Due: o.run.due(), copyPath: o.Path}
 	switch name := strings.TrimSuffix(o.name, copySuffix); o.section {
@@ -111,8 +118,9 @@ func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 	return files, nil
 }
 
-// Files yields the files of all runs, in no particular order. Several runs can have the same path. Iteration
-// continues after an object that cannot be read, and ends if the listing fails.
+// Files yields all files in the trash, in no particular order. A path appears more than once if several runs have
+// removed it. If a list of object versions cannot be read, Files yields the error and continues. If the listing fails,
+// it yields the error and ends.
 func (t *Trash) Files(ctx context.Context) iter.Seq2[File, error] {
 	return func(yield func(File, error) bool) {
 		for o, err := range t.objects(ctx) {
@@ -132,8 +140,9 @@ func (t *Trash) Files(ctx context.Context) iter.Seq2[File, error] {
 	}
 }
 
-// Find returns the most recently trashed file for each of the paths that the trash has, under any
-// equivalent spelling. The result is valid but may be incomplete after an error.
+// Find looks for the files with the given original paths in the trash, under any equivalent spelling. found has an
+// entry for each path that the trash has, with the most recently removed file. After an error, found is valid but may
+// be incomplete.
 func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File, firstErr error) {
 	wanted := map[string]string{}
 	for _, p := range paths {
@@ -150,8 +159,11 @@ func (t *Trash) Find(ctx context.Context, paths []string) (found map[string]File
 	return found, firstErr
 }
 
-// CheckRestorable returns fs.ErrExist if a file of the same size exists at f's path. It returns another
-// error for a file of another size, and for a path that is out of scope.
+// CheckRestorable returns nil if f may be copied back to its original path. It only reads. The error wraps fs.ErrExist
+// if a file of the same size is already there, so that there is nothing to restore.
+//
+// It returns another error if a file of another size is there. The trash is untrusted, so it also rejects a path
+// outside the table's permitted directories or in compactor's own directory, and a copy that is a symbolic link.
 func (t *Trash) CheckRestorable(ctx context.Context, f File) error {
 	if err := t.storage.CheckScope(f.Path); err != nil {
 		return fmt.Errorf("%w; if it belongs to the table, add its directory with --location", err)

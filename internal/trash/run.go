@@ -7,22 +7,28 @@ import (
 	"time"
 )
 
-// The name of a run stores its due date, as its start and its grace period: 20261230T105641Z-072k3j2h_168h0m0s.
-// Every copy therefore carries the date, and no later policy can shorten it. Release 0.1 stored no period.
+// runTimeLayout is the format of the start time in the name of a run's directory in the trash, such as
+// 20261230T105641Z-072k3j2h_168h0m0s. The name ends with the grace period. The path of every copy therefore says when
+// the copy may be purged, and no later policy can shorten that time. Release 0.1 stored no period.
 const runTimeLayout = "20060102T150405Z"
 
-// run is a parsed name of a run.
+// run describes a directory of the trash, which holds the files that one step has removed. All fields come from the
+// directory's name.
 type run struct {
 	name        string
 	started     time.Time     // by the clock of the machine that ran it
 	gracePeriod time.Duration // 0 if the name has none
 }
 
-// newRunName starts the random part with the milliseconds, so that the steps of one job sort by time.
+// newRunName returns a unique name for the directory of the trash in which a step stores its files. The name encodes
+// started and gracePeriod. It has the milliseconds before its random part, so that steps that start within the same
+// second still sort by time.
 func newRunName(started time.Time, gracePeriod time.Duration) string {
 	return fmt.Sprintf("%s-%03d%s_%s", started.UTC().Format(runTimeLayout), started.UnixMilli()%1000, strings.ToLower(rand.Text()[:5]), gracePeriod)
 }
 
+// parseRun decodes the name of a directory in the trash, as newRunName returns it. ok is false if its start time or
+// grace period is invalid.
 func parseRun(name string) (r run, ok bool) {
 	timestamp, rest, _ := strings.Cut(name, "-")
 	started, err := time.Parse(runTimeLayout, timestamp)

@@ -41,27 +41,30 @@ const (
 // DefaultGracePeriod is how long files stay in the trash unless a policy says otherwise.
 const DefaultGracePeriod = 7 * 24 * time.Hour
 
-// Trash holds dead files of a table for a grace period. Its contents are untrusted, like the rest of the
-// table. Its methods that only read or restore are safe for concurrent use.
+// Trash holds dead files of a table for a grace period. All files that one Trash value adds form a run, which has its
+// own directory in the trash. The contents of the trash are untrusted, like the rest of the table. The methods that
+// only read or restore are safe for concurrent use.
 //
-// A file is moved in two steps: it is copied, and then deleted like any other dead file. Restoring copies it
-// back. A crash at any point therefore leaves each file in at least one place.
+// A file is moved in two steps: it is copied, and then deleted like any other dead file. Restoring copies it back. A
+// crash at any point therefore leaves each file in at least one place.
 type Trash struct {
 	storage  *store.FS
 	location string // of the table
 
-	isProbed    bool
-	run         string // of the files that this value adds; empty before the first
+	isProbed    bool   // Probe has written and deleted a file, and need not do so again
+	run         string // name of the directory to which Add copies files; empty before its first call
 	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
 }
 
-// New returns the trash of tbl, which moves and restores files within the scope of files. It sends no request.
+// New returns the trash of tbl. The trash moves and restores files only in the directories in which files permits
+// deletes. New sends no request.
 func New(files *store.FS, tbl *table.Table) *Trash {
 	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/")}
 }
 
-// At returns the trash of a table of which only the location is known. It restores files only to that location, where
-// whoever has filled the trash could write anyway. It sends no request.
+// At returns the trash in a table's location, for a caller that cannot load the table. That trash restores files only
+// to paths within location. A forged trash then gains nothing, because whoever has filled it could write there anyway.
+// At sends no request.
 func At(files *store.FS, location string) *Trash {
 	return &Trash{storage: files.WithScope(location), location: strings.TrimRight(location, "/")}
 }
@@ -69,10 +72,11 @@ func At(files *store.FS, location string) *Trash {
 // Location returns the location of the trash's table.
 func (t *Trash) Location() string { return t.location }
 
-// Run returns the name of the run to which Add has added files, or "".
+// Run returns the name of the directory in the trash to which t adds files, which the operator can use to restore them.
+// It returns "" before the first Add.
 func (t *Trash) Run() string { return t.run }
 
-// Due returns when the grace period of that run ends, or the zero time.
+// Due returns when the grace period of the files that t has added ends. It returns the zero time before the first Add.
 func (t *Trash) Due() time.Time {
 	r, _ := parseRun(t.run)
 	return r.due()
@@ -81,7 +85,7 @@ func (t *Trash) Due() time.Time {
 // Dir returns the directory of the trash.
 func (t *Trash) Dir() string { return records.Dir(t.location) + "/trash" }
 
-// copyPath returns where the current run keeps its copy of a file.
+// copyPath returns the location in the trash at which Add stores its copy of the file at path.
 func (t *Trash) copyPath(path string) string {
 	p := tablepath.Parse(path)
 	location := tablepath.ParseDir(t.location)
@@ -92,17 +96,22 @@ func (t *Trash) copyPath(path string) string {
 	return t.Dir() + "/" + t.run + "/" + name + copySuffix
 }
 
-// unknownSize is the size of a file that was not listed.
+// unknownSize is the Size of an object whose size the caller does not know. Add then looks the size up.
 const unknownSize = -1
 
-// Limits on a chunk, which is the files that are added before any of them is deleted. They bound the extra space that
-// a move needs, and the time by which it can overrun a deadline. A larger file forms its own chunk.
+// Limits on a chunk, the group of files that are copied to the trash before any of them is deleted. The limits bound
+// the extra space that a move needs, and the time by which it can overrun a deadline. A file above maxChunkBytes forms
+// its own chunk.
 const (
 	MaxChunkFiles = 4000
 	maxChunkBytes = 2 << 30
 )
 
-// ChunkLen returns how many of the next n files form a chunk. size returns the size of file i in bytes.
+// ChunkLen returns how many of the next n files the caller should move to the trash together, as one chunk. size
+// returns the size of file i in bytes. A chunk has at most 4,000 files, and copies at most 2 GiB. Files that a
+// versioned bucket keeps without a copy do not count toward the bytes.
+//
+// For example, a chunk has 4 files of 512 MiB, or 4,000 files of 100 KiB. A file of 3 GiB forms its own chunk.
 func (t *Trash) ChunkLen(n int, size func(i int) int64) int {
 	n = min(n, MaxChunkFiles)
 	var bytes int64
@@ -118,15 +127,22 @@ func (t *Trash) ChunkLen(n int, size func(i int) int64) int {
 	return n
 }
 
-// keepsVersion reports whether the bucket is known to keep a deleted file of the given size restorable without a copy.
+// keepsVersion reports whether a file of the given size needs no copy in the trash, because the bucket is known to keep
+// it as a version after it is deleted. A file above 5 GiB needs a copy anyway, because the server cannot copy a larger
+// version back.
 func (t *Trash) keepsVersion(size int64) bool {
 	return t.isVersioned && size <= store.MaxVersionCopySize
 }
 
-// Add makes a chunk of files restorable, and leaves them in place. It returns the files that must not be deleted, by
-// path. A missing file is not among them, but a file is if ctx ends before it is added. After an error, no file may be
-// deleted. The first call fixes the grace period of the run.
+// Add makes files restorable, so that the caller can then delete them. It copies each file to the trash or, on a
+// versioned bucket, records its version ID. The files stay in place. files must not be empty. Only the gracePeriod of
+// the first call counts, and applies to all files that t adds.
+//
+// The map has the reason for each file that could not be added, by path. The caller must not delete those files. They
+// include the files that were not added because ctx ended, but not the files that no longer exist. After an error, no
+// file may be deleted.
 func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.Duration) (map[string]error, error) {
+	// The first call tests the trash, and starts the run.
 	if t.run == "" {
 		if err := t.Probe(ctx, false); err != nil {
 			return nil, fmt.Errorf("prepare the trash in %s: %w", t.Dir(), err)
@@ -135,6 +151,8 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 		t.isVersioned = t.storage.WithContext(ctx).CanReadVersions(files[0].Path)
 	}
 
+	// Add the files concurrently. A file that is already gone needs no copy. A "not found" error counts as that only if
+	// a second request confirms it.
 	causes := make([]error, len(files))
 	versions := make([]*versionRecord, len(files))
 	storage := t.storage.WithContext(ctx) // It fails every file that starts after ctx has ended.
@@ -151,6 +169,7 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 		return nil, fmt.Errorf("move files to the trash: %w", err)
 	}
 
+	// Store the version IDs before returning, because the trash has no other trace of those files.
 	failures := map[string]error{}
 	var list []*versionRecord
 	for i, o := range files {
@@ -163,8 +182,9 @@ func (t *Trash) Add(ctx context.Context, files []store.Object, gracePeriod time.
 	return failures, t.writeRecords(ctx, list)
 }
 
-// Move adds a chunk of files to the trash and deletes them. It returns the files that remain in place. If ctx ends, it
-// still deletes the files that it has added, so that the next run does not copy them again.
+// Move adds the files at paths to the trash, and deletes the originals. paths should be one chunk; see ChunkLen. It
+// returns the files that remain in place. If ctx ends, it still deletes the files that it has added, so that the next
+// run does not copy them again.
 func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Duration) (failures []store.DeleteFailure) {
 	objects := make([]store.Object, len(paths))
 	for i, p := range paths {
@@ -189,12 +209,15 @@ func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Durat
 	return append(failures, t.storage.WithContext(ctx).TryDelete(ctx, added)...)
 }
 
-// ErrUnavailable means that the store or the credentials never let this job use the trash, or that the store is full.
+// ErrUnavailable means that the trash cannot be used, and that retrying will not help: the store or the credentials do
+// not allow listing or writing it, or the store is full.
 var ErrUnavailable = errors.New("no trash is possible")
 
-// Probe tests that the trash can be listed and, unless readOnly is true, written and emptied. Without a listing, files
-// could be neither restored nor purged. Without deletes, every run would copy the same files again. A lasting
-// rejection of the listing or the write, and a lack of space, wrap ErrUnavailable.
+// Probe tests whether the trash can be used. It lists the trash and, unless readOnly is true, writes and deletes an
+// empty file there. Without a listing, files could be neither restored nor purged. Without deletes, every run would
+// copy the same files again.
+//
+// The error wraps ErrUnavailable if the store is full, or if it permanently rejects the listing or the write.
 func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	storage := t.storage.WithContext(ctx)
 	probe := t.Dir() + "/probe"
@@ -223,7 +246,9 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	return err
 }
 
-// addFile copies a file, or returns its version if deleting the file will keep that version.
+// addFile makes the file o restorable. It usually copies the file to the trash, and returns a nil record. If the bucket
+// will keep the file as a version after it is deleted, addFile copies nothing, and returns a record that the caller
+// must store. It returns store.ErrArchived for a file in an archive storage class.
 func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecord, err error) {
 	if t.isVersioned || o.Size == unknownSize {
 		if o, err = storage.Describe(o.Path); err != nil {
@@ -244,13 +269,16 @@ func (t *Trash) addFile(storage *store.FS, o store.Object) (record *versionRecor
 	return nil, err
 }
 
-// versionRecord is an element of a list of object versions.
+// versionRecord identifies the object version from which a removed file can be restored. On a versioned bucket, the
+// trash stores JSON lists of these records instead of copies.
 type versionRecord struct {
 	Path      string `json:"path"`
 	VersionID string `json:"version_id"`
 	Bytes     int64  `json:"bytes"`
 }
 
+// writeRecords stores list as a new JSON file in the trash, in the directory of the current run. It does nothing if
+// list is empty.
 func (t *Trash) writeRecords(ctx context.Context, list []*versionRecord) error {
 	if len(list) == 0 {
 		return nil
@@ -265,7 +293,8 @@ func (t *Trash) writeRecords(ctx context.Context, list []*versionRecord) error {
 	return nil
 }
 
-// Withdraw deletes the copies of added files that stay in place after all.
+// Withdraw deletes the copies that Add has made of the files at paths. Call it for files that will not be deleted after
+// all. It continues after ctx is canceled, and ignores failures, because a leftover copy is harmless.
 func (t *Trash) Withdraw(ctx context.Context, paths []string) {
 	copies := make([]string, len(paths))
 	for i, path := range paths {

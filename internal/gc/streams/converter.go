@@ -15,14 +15,18 @@ import (
 	"compactor/internal/result"
 )
 
-// Flink's ConvertEqualityDeletes task (Iceberg 1.12) replays the snapshots of a staging branch, one by
-// one, onto a target branch. It has no other state than converterKey in its commits to the target, which
-// holds the ID of the last snapshot that it replayed. It silently skips snapshots that have expired.
+// converterKey is the snapshot summary key in which Flink's ConvertEqualityDeletes task (Iceberg 1.12), the converter,
+// records its position. The task replays the snapshots of a staging branch, one by one, onto a target branch. Its only
+// state is this key in its commits to the target, which holds the ID of the last snapshot that it replayed. It silently
+// skips snapshots that have expired.
 const converterKey = bookmark.FlinkConverterKey
 
-// addConverterSources adds each converter as a writer to the branches that it reads, so that the
-// snapshots after its position are retained. Metadata does not name the staging branch, so every
-// branch that has the position counts, unless the converter works within its target branch.
+// addConverterSources protects the snapshots that Flink's ConvertEqualityDeletes task has yet to replay. It adds the
+// task as a writer to each branch that it reads, as if the last snapshot that it replayed were its last commit there.
+// Expiration then retains that snapshot and all later ones.
+//
+// Metadata does not name the branch that the task reads, so every branch that descends from that snapshot counts. If
+// the task's target branch descends from it, the task works within that branch, and no other branch counts.
 func addConverterSources(histories []branchHistory) {
 	for t, target := range histories {
 		i := slices.IndexFunc(target.writers, func(w *streamWriter) bool { return w.engine == result.StreamConverter && !w.isSource })
@@ -45,8 +49,9 @@ func addConverterSources(histories []branchHistory) {
 	}
 }
 
-// depthOf returns a snapshot's distance from the head, or -1 if the branch does not descend from it.
-// If the snapshot is the newest that has expired, the result is the depth of its child.
+// depthOf returns the distance of the snapshot id from the head of the branch, which has depth 0. It returns -1 if the
+// branch does not descend from that snapshot. If the snapshot has expired but its child has not, the result is the
+// depth of the child.
 func (h branchHistory) depthOf(id int64) int {
 	if depth := slices.IndexFunc(h.chain, func(s *table.Snapshot) bool { return s.SnapshotID == id }); depth >= 0 {
 		return depth
@@ -54,9 +59,12 @@ func (h branchHistory) depthOf(id int64) int {
 	return slices.IndexFunc(h.chain, func(s *table.Snapshot) bool { return s.ParentSnapshotID != nil && *s.ParentSnapshotID == id })
 }
 
-// CheckNotStaging returns ErrSkipped if a converter that committed within maxAge reads the branch of tbl.
-// It stops for good at a snapshot that removes data files, and would copy new deletion vectors to its
-// target.
+// CheckNotStaging returns ErrSkipped if the branch of tbl must not be compacted, because it is the staging branch of
+// Flink's ConvertEqualityDeletes task. The task would stop for good at a snapshot that removes data files, and would
+// copy new deletion vectors to its target branch.
+//
+// Only a task that has committed within maxAge counts. Zero means DefaultMaxAge, and a negative value disables the
+// check.
 func CheckNotStaging(tbl *table.Table, maxAge time.Duration) error {
 	if tbl.Metadata().Version() < 3 || maxAge < 0 { // The converter requires deletion vectors.
 		return nil

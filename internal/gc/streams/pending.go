@@ -33,22 +33,30 @@ var (
 	connectFileName = regexp.MustCompile(`^00001-\d{13}-[0-9a-f-]{36}-\d{5,}\.\w+$`)
 )
 
-// connectCommitLag is how long after a file was written a Kafka Connect commit may still omit it.
-// It covers files that roll over early in a commit interval, partial commits and clock skew.
+// connectCommitLag is how much later than a data file a Kafka Connect commit must be to show that the file will never
+// be committed. An earlier commit may simply not include the file yet. The margin covers files that roll over early in
+// a commit interval, partial commits and clock skew.
 const connectCommitLag = 24 * time.Hour
 
-// Pending finds the unreferenced files that a streaming writer will commit when it is
-// restored. Neither Flink nor Kafka Connect checks that these files still exist.
+// Pending finds the unreferenced files that a stopped streaming writer will commit when it is restored, so that orphan
+// removal keeps them. Neither Flink nor Kafka Connect checks that these files still exist. Call Observe for each
+// unreferenced object of a listing, and then Resolve.
+//
+// For example, a Flink job has committed checkpoint 41, and dies after completing checkpoint 42. Its manifest of
+// checkpoint 42, and the files listed in it, are kept for up to 30 days by default. A leftover manifest of checkpoint
+// 41 is an ordinary orphan.
 type Pending struct {
 	tbl                *table.Table
-	maxAge             time.Duration
+	maxAge             time.Duration      // Older files count as abandoned. Negative if nothing is protected.
 	flinkCheckpoints   map[streamID]int64 // Last committed checkpoint of each Flink writer.
 	connectCommittedAt time.Time          // Every connector has committed at or after this time. Zero without connectors.
 	manifests          []string           // Manifests of uncommitted Flink checkpoints.
-	found              func(path string)
+	found              func(path string)  // Receives each file that must be kept.
 }
 
-// NewPending returns a Pending that passes each such file to found. The calls are not concurrent.
+// NewPending returns a Pending that calls found with each file that a streaming writer of tbl may still commit. The
+// calls are not concurrent. maxAge is how long such files are protected: zero means DefaultMaxAge, and a negative value
+// disables the protection.
 func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Pending {
 	p := &Pending{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
 
@@ -70,8 +78,9 @@ func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string))
 	return p
 }
 
-// Observe must be called for every unreferenced object, including objects too young to delete:
-// a manifest is younger than the files that it lists.
+// Observe examines an unreferenced object of a listing, and reports it as a file to keep if its name and age show that
+// a streaming writer may still commit it. It must be called for every unreferenced object, even one that is too young
+// to delete: a young Flink manifest can list files that are old enough.
 func (p *Pending) Observe(o store.Object) {
 	abandoned := !o.ModTime.IsZero() && o.ListedAt.Sub(o.ModTime) > p.maxAge
 	if p.maxAge < 0 || abandoned {
@@ -88,6 +97,8 @@ func (p *Pending) Observe(o store.Object) {
 	}
 }
 
+// isUncommittedManifest reports whether the file name base is that of a Flink sink's manifest for a checkpoint that has
+// not been committed. If the table's history has no commit of that job, every checkpoint counts as uncommitted.
 func (p *Pending) isUncommittedManifest(base string) bool {
 	match := flinkManifestName.FindStringSubmatch(base)
 	if match == nil {
@@ -99,7 +110,8 @@ func (p *Pending) isUncommittedManifest(base string) bool {
 	return !ok || err != nil || checkpoint > committed
 }
 
-// listOutside observes Flink's manifest directory if the listing of roots did not cover it.
+// listOutside lists the directory in which Flink stores the manifests of its checkpoints, and passes each object to
+// Observe. It does nothing if that directory is under one of roots, which the caller has already listed.
 func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []string) error {
 	dir := p.tbl.Properties()["flink.manifests.location"]
 	if mayUseFlink := len(p.flinkCheckpoints) > 0 || p.tbl.CurrentSnapshot() == nil; dir == "" && mayUseFlink {
@@ -118,8 +130,9 @@ func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []stri
 	return nil
 }
 
-// Resolve finds the data and delete files of the uncommitted Flink checkpoints. roots are the
-// directories whose objects were observed.
+// Resolve reads the manifests of the uncommitted Flink checkpoints, and reports their data and delete files as files to
+// keep. Call it after the last Observe. roots are the directories that the caller has listed; if Flink stores its
+// manifests elsewhere, Resolve lists that directory too. After an error, no orphan may be deleted.
 func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) error {
 	if err := p.listOutside(ctx, files, roots); err != nil {
 		return err
@@ -151,7 +164,8 @@ func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) 
 	})
 }
 
-// flinkManifestPaths returns the files in a manifest. It decodes the Avro file directly, because
+// flinkManifestPaths returns the paths of the data or delete files in a Flink checkpoint's manifest, whose contents are
+// data. After an error, it returns the paths that it has read so far. It decodes the Avro file directly, because
 // manifest.Reader needs the entry of a manifest list, which exists only in Flink's state.
 func flinkManifestPaths(data []byte) (paths []string, err error) {
 	if data, err = manifest.NormalizeNames(data); err != nil {

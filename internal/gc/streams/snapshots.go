@@ -11,17 +11,23 @@ import (
 	"compactor/internal/result"
 )
 
-// Branches is the history of a table's branches, as restored writers would search it.
+// Branches holds the ancestry of each branch of a table, and the streaming writers that have committed to it.
+// Expiration uses it to find the snapshots that those writers need in order to be restored.
 type Branches []branchHistory
 
-// BranchesOf returns the branches of a table, except those in dropped. harmlessKeys are the summary keys
-// that the operator has declared not to be bookmarks. Keys of the known engines are ignored there.
+// BranchesOf returns the branches of a table and their streaming writers. It omits the branches named in dropped, which
+// the expiration removes.
+//
+// An unknown key in a snapshot summary counts as a writer's bookmark, unless the operator has listed it in
+// harmlessKeys. Listing a key of Flink, Kafka Connect or Spark has no effect.
 func BranchesOf(meta table.Metadata, dropped, harmlessKeys []string) Branches {
 	return slices.DeleteFunc(branchHistories(meta, harmlessKeys...), func(h branchHistory) bool { return slices.Contains(dropped, h.name) })
 }
 
-// NeedsCompleteHistory returns a branch on which a Flink job could no longer commit if the expiring
-// snapshots were removed, or "".
+// NeedsCompleteHistory returns the name of a branch that would lose one of the expiring snapshots although it must keep
+// all of its history, or "". That is a branch of a format v3 table into which a Flink job upserts: the job's commits
+// fail for good once any ancestor is missing. Only a job that has committed within maxAge before now counts, but maxAge
+// is raised to at least DefaultMaxAge.
 func (b Branches) NeedsCompleteHistory(meta table.Metadata, expiring map[int64]bool, maxAge time.Duration, now time.Time) string {
 	// Truncating the history cannot be undone, so a lower stream age does not disable this check.
 	activeSince := now.Add(-max(maxAge, DefaultMaxAge))
@@ -34,10 +40,16 @@ func (b Branches) NeedsCompleteHistory(meta table.Metadata, expiring map[int64]b
 	return ""
 }
 
-// Required returns the snapshots that writers need, and the writers that need an expiring one. It
-// covers the chain from each writer's last commit to the head of its branch. A
-// restored writer follows parent IDs from the head. If it reaches a gap first, it commits its last
-// batch again.
+// Required finds the streaming writers that could not be restored if the expiring snapshots were removed. It returns
+// those writers, for the report, and the IDs of all snapshots that they need. A writer counts until maxAge after its
+// last commit. Zero means DefaultMaxAge, and a negative value disables the protection.
+//
+// A writer needs its last commit and every later snapshot of the branch. When it is restored, it follows parent IDs
+// from the head to find that commit. If it reaches a gap first, it commits its last batch again.
+//
+// For example, main has the snapshots S1 to S6, of which S1 to S4 are old enough to expire. A Flink job committed S3
+// and stopped 10 days ago, and other commits followed. The job needs S3 to S6, so only S1 and S2 expire. With the
+// default of 30 days, S3 and S4 can expire 20 days from now, or as soon as the job commits again.
 func (b Branches) Required(expiring map[int64]bool, maxAge time.Duration, now time.Time) (retained map[int64]bool, writers []result.RetainedStream) {
 	maxAge = cmp.Or(maxAge, DefaultMaxAge)
 	if maxAge < 0 {
@@ -60,6 +72,8 @@ func (b Branches) Required(expiring map[int64]bool, maxAge time.Duration, now ti
 			if until.Before(now) {
 				continue
 			}
+
+			// The writer needs the first length snapshots from the head. Count those of them that would expire.
 			length := len(h.requiredChain(w))
 			needed, _ := slices.BinarySearch(expiringDepths, length)
 			if needed == 0 {
@@ -80,12 +94,13 @@ func (b Branches) Required(expiring map[int64]bool, maxAge time.Duration, now ti
 	return retained, writers
 }
 
-// hasFlinkV3Upserts reports whether a Flink job depends on the complete history of a nonempty branch.
+// hasFlinkV3Upserts reports whether a Flink job that has committed since activeSince upserts into the branch of a
+// format v3 table, and so needs the branch's complete history. It returns false if part of that history has already
+// expired. The branch must have a snapshot.
 //
-// On format v3, Flink writes a deletion vector when a key changes twice within a checkpoint. Its
-// sinks set no starting snapshot for validation, so Iceberg's MergingSnapshotProducer validates
-// the commit against every ancestor and fails if one is missing. The next run of a batch job
-// fails in the same way, so finished jobs count too.
+// On format v3, Flink writes a deletion vector when a key changes twice within a checkpoint. Its sinks set no starting
+// snapshot for validation, so Iceberg's MergingSnapshotProducer validates the commit against every ancestor and fails
+// if one is missing. The next run of a batch job fails in the same way, so finished jobs count too.
 func (h branchHistory) hasFlinkV3Upserts(meta table.Metadata, activeSince time.Time) bool {
 	// Once the history is truncated, retaining the remainder helps nobody.
 	truncated := h.chain[len(h.chain)-1].ParentSnapshotID != nil

@@ -9,13 +9,16 @@ import (
 	"compactor/internal/result"
 )
 
-// keySeparator joins the summary keys that make up the name of an unknown writer.
+// keySeparator separates the summary keys in the name of an unknown writer. Such a writer has no ID, so it is named
+// after the unknown keys in its snapshot's summary.
 const keySeparator = ", "
 
-// isHarmlessKey reports whether no writer is known to search the history for a snapshot summary key,
-// or streamIDs already covers the writer. Any other key may be a bookmark, in which a writer records
-// its progress. A key that is missing here delays expiration; a wrong entry can duplicate rows.
-// declared holds the keys that the operator has added.
+// isHarmlessKey reports whether a key in a snapshot's summary is no reason to retain that snapshot. That is true of
+// keys that only describe a commit, and of keys that accompany the bookmark of a known engine. It is also true of the
+// keys in declared, which the operator has listed, unless they belong to a streaming sink.
+//
+// Any other key may be the bookmark of an unknown writer. When in doubt, leave a key out: a missing key only delays
+// expiration, whereas a bookmark that is taken for harmless can cause duplicate rows.
 func isHarmlessKey(key string, declared []string) bool {
 	if slices.Contains(declared, key) && !bookmark.IsStreamingSinkKey(key) {
 		return true
@@ -30,8 +33,9 @@ func isHarmlessKey(key string, declared []string) bool {
 	return bookmark.IsDescriptive(key)
 }
 
-// ReleaseAdvice tells the operator the narrowest way to release the snapshots that are retained for writers.
-// With alwaysOverride, it includes OverrideAdvice even if there is a narrower way.
+// ReleaseAdvice returns advice on how to let the snapshots expire that are retained for writers. For an unknown writer,
+// it suggests declaring its summary keys harmless, which leaves other writers protected. For a known engine, it returns
+// OverrideAdvice. With alwaysOverride, the result includes OverrideAdvice in any case.
 func ReleaseAdvice(writers []result.RetainedStream, alwaysOverride bool) string {
 	var keys []string
 	hasEngine := false

@@ -40,27 +40,33 @@ const (
 
 // Checkpoint IDs that Flink batch jobs commit.
 const (
-	flinkEndOfInput      = math.MaxInt64 // FlinkSink.
-	flinkFirstCheckpoint = 1             // IcebergSink. A stream starts with the same ID.
+	// flinkEndOfInput is the checkpoint ID that FlinkSink commits when its input has ended.
+	flinkEndOfInput = math.MaxInt64
+	// flinkFirstCheckpoint is the checkpoint ID that IcebergSink commits in a batch job. A stream starts with the same
+	// ID.
+	flinkFirstCheckpoint = 1
 )
 
-// streamID is the key by which a streaming writer looks up its own commits.
+// streamID identifies a streaming writer, by the values with which the writer recognizes its own commits in snapshot
+// summaries.
 type streamID struct {
 	engine   string
 	name     string // Flink job ID, Kafka Connect control topic and group, Spark query ID, or else summary keys.
 	operator string // Flink only. Old sinks do not record it.
 }
 
-// streamWriter is a streaming writer as seen in the history of one branch.
+// streamWriter is a streaming writer together with its commits on one branch.
 type streamWriter struct {
 	streamID
 
-	last   *table.Snapshot
-	depths []int // Distances of its commits from the branch head, in ascending order.
+	last   *table.Snapshot // Its newest commit.
+	depths []int           // Distances of its commits from the branch head, in ascending order.
 
-	// A converter also appears in the branch that it reads. There, depths has its position instead.
-	isSource  bool
-	isStaging bool // That branch is not the converter's target.
+	// isSource is true if this is Flink's ConvertEqualityDeletes task on a branch that it reads. depths then has only
+	// the depth of the last snapshot that the task has replayed, and last is its newest commit to its target branch.
+	isSource bool
+	// isStaging is true if that task reads this branch, and commits to another branch.
+	isStaging bool
 }
 
 // branchHistory is the part of a branch that a restored writer can search: the head and its
@@ -71,7 +77,8 @@ type branchHistory struct {
 	writers []*streamWriter   // Most recently active first.
 }
 
-// branchHistories returns the history of every branch, sorted by name. harmlessKeys is as in BranchesOf.
+// branchHistories returns the ancestry and the streaming writers of every branch, sorted by branch name. harmlessKeys
+// are the summary keys that the operator has declared not to be bookmarks.
 func branchHistories(meta table.Metadata, harmlessKeys ...string) []branchHistory {
 	var histories []branchHistory
 	refs := maps.Collect(meta.Refs())
@@ -87,6 +94,9 @@ func branchHistories(meta table.Metadata, harmlessKeys ...string) []branchHistor
 	return histories
 }
 
+// streamWriters returns the streaming writers that have committed the snapshots in chain, most recently active first.
+// chain is the ancestry of a branch, head first. harmlessKeys are the summary keys that the operator has declared not
+// to be bookmarks.
 func streamWriters(chain []*table.Snapshot, harmlessKeys []string) []*streamWriter {
 	var writers []*streamWriter
 	byID := map[streamID]*streamWriter{}
@@ -103,8 +113,11 @@ func streamWriters(chain []*table.Snapshot, harmlessKeys []string) []*streamWrit
 	return writers
 }
 
-// streamIDs returns the streaming writers that would recognize a snapshot as their commit. Only the
-// newest snapshot with an unknown key matters, so such keys count once and are then added to seenKeys.
+// streamIDs returns the streaming writers that would recognize s as their commit, judging by its summary. All keys that
+// are neither known nor in harmlessKeys together count as one unknown writer.
+//
+// Only the newest snapshot with an unknown key matters. streamIDs therefore ignores the unknown keys in seenKeys, and
+// adds the others to it. Call it for the snapshots of a branch from the head backward.
 func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]bool) []streamID {
 	if s.Summary == nil {
 		return nil
@@ -137,7 +150,8 @@ func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]boo
 	return ids
 }
 
-// checkpoint returns the last checkpoint that a Flink writer committed, or -1 if it is invalid.
+// checkpoint returns the ID of the last checkpoint that a Flink writer has committed, or -1 if its summary has no valid
+// ID.
 func (w *streamWriter) checkpoint() int64 {
 	id, err := strconv.ParseInt(w.last.Summary.Properties[flinkCheckpointKey], 10, 64)
 	if err != nil {
@@ -146,11 +160,19 @@ func (w *streamWriter) checkpoint() int64 {
 	return id
 }
 
-// requiredChain returns the snapshots, head first, that must be retained to restore a writer.
-// It returns nil for a Flink job that finished or was superseded.
+// requiredChain returns the snapshots that must be retained to restore w: the head of the branch and its ancestors,
+// back to at least w's last commit. It returns nil for a Flink job that has finished, or that a later job has replaced.
 //
-// A redeployed Flink job gets a new job ID and keeps its operator IDs. Independent jobs can share
-// operator IDs too, so a job is superseded only by a job that started after its last commit.
+// A redeployed Flink job gets a new job ID and keeps its operator IDs. Independent jobs can share operator IDs too, so
+// a job counts as replaced only by a job that started after its last commit. For example, the streaming jobs A and B
+// have the same operator ID, and have committed the snapshots S1 to S4:
+//
+//	S1  S2  S3  S4    A needs      Reason
+//	A   A   B   B     nothing      B has replaced A
+//	A   B   A   B     S2, S3, S4   the jobs ran concurrently
+//
+// In the second case, A's last commit is S3. S2 is retained too, because without it the next expiration would see only
+// A followed by B, as in the first case.
 func (h branchHistory) requiredChain(w *streamWriter) []*table.Snapshot {
 	depth := w.depths[0]
 	if w.engine != result.StreamFlink {
@@ -190,7 +212,9 @@ func (h branchHistory) requiredChain(w *streamWriter) []*table.Snapshot {
 	return h.chain[:depth+1]
 }
 
-// mayBeBackfillFor reports whether w looks like a Flink batch job rather than a redeployment of stream.
+// mayBeBackfillFor reports whether the Flink job w looks like a batch job, such as a backfill, and so does not replace
+// the job stream that has the same operator ID. That is the case if w's only commit marks the end of its input. It is
+// also the case if w's last checkpoint is 1, and that of stream is not.
 func (w *streamWriter) mayBeBackfillFor(stream *streamWriter) bool {
 	if w.checkpoint() == flinkFirstCheckpoint {
 		return stream.checkpoint() != flinkFirstCheckpoint

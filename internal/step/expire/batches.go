@@ -9,21 +9,31 @@ import (
 )
 
 // Deleting the files of even one snapshot requires reading all retained snapshots, because any of them can
-// have added an old file again. Scheduled runs therefore expire a long history in batches.
+// have added an old file again. Scheduled runs therefore let the snapshots of a long history
+// accumulate, and expire them in batches.
 const (
-	// retainedPerExpired is the most retained snapshots that a batch reads for each that expires.
+	// retainedPerExpired decides when enough snapshots can expire to justify reading a long history: a scheduled run
+	// expires them once there is at least one for every five retained snapshots.
 	retainedPerExpired = 5
-	// maxDelay is how long a snapshot may wait for a batch. It is far from the period of any common job.
+	// maxDelay is the longest that a scheduled run leaves a snapshot that could expire, while it waits for more such
+	// snapshots. The value is far from the interval of any common job.
 	maxDelay = 19 * time.Hour
 )
 
-// IsDue reports whether a scheduled run at the time now would expire a snapshot or a ref, or fail to plan that.
+// IsDue reports whether a scheduled run at the time now would expire a snapshot or a ref. It is also true if planning
+// fails, so that the step runs and reports the error. It uses only meta, and sends no request. The caller uses it to
+// decide whether a run can skip an unchanged table.
 func IsDue(meta table.Metadata, o Options, now time.Time) bool {
 	plan, err := planExpiration(meta, o, now)
 	return err != nil || (!plan.empty() && isBatchDue(meta, plan, o, now))
 }
 
-// isBatchDue reports whether a scheduled run should execute plan, which was made for meta at the time now.
+// isBatchDue reports whether a scheduled run should execute plan now, rather than wait until more snapshots can expire
+// together. plan was made for meta at the time now. A table with at most 50 snapshots never waits. A longer history
+// waits until a sixth of its snapshots can expire, or until a snapshot or ref has been able to expire for 19 hours.
+//
+// For example, a table with 120 snapshots is due if 20 of them can expire, because 100 are then retained. If only 19
+// can expire, it is due only if one of them could already have expired 19 hours ago.
 func isBatchDue(meta table.Metadata, plan expirationPlan, o Options, now time.Time) bool {
 	expiring := len(plan.snapshots)
 	if !history.IsLong(meta) || expiring*retainedPerExpired >= len(meta.Snapshots())-expiring {

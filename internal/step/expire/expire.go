@@ -28,26 +28,36 @@ import (
 	"compactor/internal/store"
 )
 
-// Options configures Run. maintenance.ExpireOptions and the settings of expire describe the other fields.
+// Options configures Run. maintenance.ExpireOptions has the defaults and more details.
 type Options struct {
-	OlderThan   time.Duration
-	Cutoff      time.Time
-	RetainLast  int
+	// OlderThan is the retention period. Older snapshots expire, unless they were current during this period.
+	OlderThan time.Duration
+	// Cutoff, if not zero, replaces OlderThan with a fixed time in the past.
+	Cutoff time.Time
+	// RetainLast is the number of snapshots that each branch retains regardless of age. At least one is retained.
+	RetainLast int
+	// SnapshotIDs, if not empty, expires exactly these snapshots instead of selecting them by age.
 	SnapshotIDs []int64
-	// Scheduled leaves a table with over 50 snapshots alone until a sixth of them can expire, or one has waited for a day.
+	// Scheduled leaves a table with over 50 snapshots alone until a sixth of them can expire, or until one of them has
+	// been able to expire for 19 hours.
 	Scheduled bool
 
-	StreamMaxAge         time.Duration // zero means the default, and a negative value protects no stream
-	HarmlessSummaryKeys  []string
-	AllowFlinkV3Upsert   bool
+	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore it are retained.
+	// Zero means the default, and a negative value protects no stream.
+	StreamMaxAge time.Duration
+	// HarmlessSummaryKeys are the snapshot summary keys that the operator has declared not to be bookmarks.
+	HarmlessSummaryKeys []string
+	// AllowFlinkV3Upsert expires snapshots even if Flink upserts into a format v3 table, which can break that job.
+	AllowFlinkV3Upsert bool
+	// CleanExpiredMetadata also removes unused schemas and partition specs.
 	CleanExpiredMetadata bool
 
-	Cleanup      gc.CleanupOptions
-	Locations    []string
-	KeepFiles    bool
-	SkipPurge    bool // leave the due files of the trash to the orphan removal that follows
-	DryRun       bool
-	MetadataOnly bool // a dry run reports whether there is work, without finding the dead files
+	Cleanup      gc.CleanupOptions // how the files of the expired snapshots are deleted
+	Locations    []string          // directories outside the table's own in which files may be deleted
+	KeepFiles    bool              // remove the snapshots from the metadata, but delete no file
+	SkipPurge    bool              // leave purging the trash to the orphan removal that follows
+	DryRun       bool              // report the plan, and change nothing
+	MetadataOnly bool              // a dry run only reports whether there is work, and finds no dead files
 }
 
 // expiration holds the state of one Run.
@@ -56,14 +66,17 @@ type expiration struct {
 	opts      Options
 	rep       *result.Expire
 	cleanup   *gc.Cleanup
-	usage     manifestUsage
-	purged    result.Purge
+	usage     manifestUsage // filled only with CleanExpiredMetadata
+	purged    result.Purge  // what this step has purged from the trash
 
-	checkedSequence int64 // no commit up to it has a lost delete
+	// checkedSequence is the sequence number up to which keepLostDeletes has examined the commits, and found no
+	// problem.
+	checkedSequence int64
 }
 
-// Run expires the snapshots of a table. tbl may have been loaded without the claim: the committed plan is
-// made from a fresh load.
+// Run expires the snapshots of a table, deletes the files that only those snapshots referenced, and purges the trash.
+// It also finishes the deletes that earlier runs have left. tbl may have been loaded without the claim, because the
+// plan that is committed is made from a fresh load. The result describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	tbl = branchview.Main(tbl)
@@ -135,8 +148,12 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return rep, err
 }
 
-// reportOutside adds the files that are out of scope to the outcome of a step that has ended with err. If the operator
-// must act, the step fails, and so does the estimate that would let a run skip the table. A dry run only has a note.
+// reportOutside tells the operator about expired files that were kept because they are outside the table's directories.
+// err is the step's error so far, and the result replaces it.
+//
+// If the table itself writes to that location, the files pile up until the operator acts, so an otherwise successful
+// step fails with ErrPartial. So does the precheck of a scheduled run, which would otherwise skip the table. In all
+// other cases, including an ordinary dry run, reportOutside only adds a note.
 func (e *expiration) reportOutside(err error) error {
 	advice, rep := e.cleanup.Advice(), &e.committer.Result
 	if advice.NeedsOperator && err == nil && (!e.opts.DryRun || e.opts.MetadataOnly) {
@@ -149,13 +166,15 @@ func (e *expiration) reportOutside(err error) error {
 	return err
 }
 
-// plan decides what expires, checks that this is safe, and predicts the files that are deleted. It only reads.
-// All checks precede the commit, because expiring snapshots cannot be undone.
+// plan decides what expires, checks that this is safe, and predicts the files that will be deleted. It only reads, and
+// needs no claim. All checks precede the commit, because expiring snapshots cannot be undone. files is meant for the
+// report of a dry run, and has no counts if the prediction was not needed.
 func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expirationPlan, files result.FileSweep, err error) {
 	committer := e.committer
 	isEstimate := e.opts.DryRun && e.opts.MetadataOnly
 	findsDeadFiles := !e.opts.KeepFiles && !isEstimate
 
+	// Select what expires, by the table's metadata.
 	if plan, err = e.selectMetadata(ctx, tbl, e.opts.Scheduled); err != nil {
 		return plan, files, err
 	}
@@ -226,7 +245,8 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 	return plan, files, nil
 }
 
-// affectedBranches returns views of the branches that outlive plan, if it expires any snapshots.
+// affectedBranches returns the branches that remain after plan and may lose history to it. Each branch is returned as a
+// table whose current snapshot is the branch's head. The result is empty if plan expires no snapshot.
 func affectedBranches(tbl *table.Table, plan expirationPlan) (views []*table.Table) {
 	for name, ref := range tbl.Metadata().Refs() {
 		if len(plan.snapshots) > 0 && ref.SnapshotRefType == table.BranchRef && !slices.Contains(plan.refs, name) {
@@ -236,8 +256,12 @@ func affectedBranches(tbl *table.Table, plan expirationPlan) (views []*table.Tab
 	return views
 }
 
-// keepLostDeletes returns ErrBroken if a branch has a lost delete, because only the history reveals it and its rows.
-// After the first call, it searches only if the parent of a newer commit may expire.
+// keepLostDeletes stops an expiration that would destroy the evidence of a lost delete. That is a position delete whose
+// data file was already gone when it was committed, so that the deleted rows may survive in another file. Only the
+// history reveals such a delete and its rows. keepLostDeletes returns ErrBroken if a remaining branch has one.
+//
+// A repeated call examines only the commits since the previous search, and only if plan may expire the parent of one of
+// them.
 func (e *expiration) keepLostDeletes(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
 	if !slices.ContainsFunc(plan.snapshots, func(s table.Snapshot) bool { return s.SequenceNumber >= e.checkedSequence }) {
 		return nil
@@ -251,8 +275,9 @@ func (e *expiration) keepLostDeletes(ctx context.Context, tbl *table.Table, plan
 	return nil
 }
 
-// selectMetadata selects the snapshots, refs, schemas and specs to remove, and lists them in the result. If
-// mayWait is true, it selects nothing until a batch is due.
+// selectMetadata returns the snapshots, refs, schemas and specs to remove from tbl, and lists them in the step's
+// result. If mayWait is true, as in a scheduled run, it returns an empty plan while too few snapshots of a long history
+// can expire; see isBatchDue.
 func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWait bool) (expirationPlan, error) {
 	// Ages are measured at the start of the step, unless that noticeably extends the retention period. The plan
 	// under the claim then selects the same snapshots, and the sweep can reuse what its prediction has read.
@@ -283,7 +308,9 @@ func (e *expiration) selectMetadata(ctx context.Context, tbl *table.Table, mayWa
 	return plan, nil
 }
 
-// execute commits a new version of plan, and deletes its files and those that earlier runs have left.
+// execute expires the snapshots under the claim, deletes their files and the files that earlier runs have left, and
+// concludes the step. plan was made without the claim, and only says whether a commit is needed: the snapshots are
+// selected again from a fresh load of the table.
 func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
 	committer := e.committer
 	budget := e.opts.Cleanup.Budget
@@ -363,8 +390,9 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	return committer.Conclude(outcome.NothingToDo, result.ExpiredConcurrently)
 }
 
-// prepareTrash fails if the options require a trash that is not possible. If the store is full, it first purges the trash,
-// because the commit needs space too.
+// prepareTrash runs before the commit, and returns ErrSkipped if the operator has required the trash and it cannot be
+// used. If the store is full, it first purges the due files of the trash, because the commit needs space too. wasFull
+// reports whether the store was full before that purge.
 func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFull bool, _ error) {
 	if e.opts.KeepFiles {
 		return false, nil
@@ -378,7 +406,8 @@ func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFul
 	return wasFull, e.cleanup.CheckTrash(ctx, tbl)
 }
 
-// purge deletes the due files of the trash, once in a step.
+// purge permanently deletes the files of the trash whose grace period has ended. It sets SkipPurge, so that Run does
+// not purge a second time.
 func (e *expiration) purge(ctx context.Context, tbl *table.Table) (err error) {
 	o := e.opts
 	e.opts.SkipPurge = true
@@ -386,7 +415,8 @@ func (e *expiration) purge(ctx context.Context, tbl *table.Table) (err error) {
 	return err
 }
 
-// expirationCommit is the commit.Prepared of an expiration. It adds no file to the table, so it rebases by planning again.
+// expirationCommit is an expiration in the form that the committer sends to the catalog, a commit.Prepared. It adds no
+// file to the table, so after a concurrent commit it simply selects the snapshots again.
 type expirationCommit struct {
 	expiration *expiration
 
@@ -395,10 +425,14 @@ type expirationCommit struct {
 	isCommitted bool
 }
 
+// prepare selects what expires from the table that the round has loaded under the claim, and returns c as the work to
+// commit.
 func (c *expirationCommit) prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	return c, c.Rebase(ctx, r.Table)
 }
 
+// Rebase selects again what expires, from the version tbl, and discards the previous selection. It returns
+// commit.ErrNothingToCommit if nothing is left to expire.
 func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	c.base = tbl
 	c.plan, err = c.expiration.selectMetadata(ctx, tbl, false)
@@ -408,7 +442,9 @@ func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 	return c.expiration.keepLostDeletes(ctx, tbl, c.plan)
 }
 
-// Stage records the intent before the request is sent, so that a crash after the commit leaves no file behind.
+// Stage returns the commit request for the plan. It first records the intent to delete the files of the expiring
+// snapshots, so that a later run can delete them after a crash. With KeepFiles, it instead withdraws any such intent
+// that an earlier run has recorded.
 func (c *expirationCommit) Stage(ctx context.Context, tbl *table.Table) (_ table.TableCommit, _ commit.Change, err error) {
 	if e := c.expiration; e.opts.KeepFiles {
 		err = e.cleanup.Disclaim(ctx, tbl, c.plan.snapshots)
@@ -440,12 +476,14 @@ func (e *expiration) sweep(ctx context.Context) error {
 	return committer.Conclude(outcome.Done, result.Expired)
 }
 
-// concludePartly ends a step whose snapshots have expired, but whose files remain because of err.
+// concludePartly ends a step whose snapshots have expired, but whose files remain because of err. code is the reason in
+// the report. The returned error wraps ErrPartial.
 func (e *expiration) concludePartly(code result.Code, err error) error {
 	e.committer.Result.Detail = err.Error()
 	return e.committer.ConcludeWithError(code, outcome.WithClass(outcome.ErrPartial, nil, err))
 }
 
+// hasWork reports whether plan removes anything, or an earlier run has left files to delete.
 func (e *expiration) hasWork(plan expirationPlan) bool {
 	return !plan.empty() || e.cleanup.IsPending()
 }

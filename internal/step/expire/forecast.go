@@ -9,11 +9,13 @@ import (
 	"compactor/internal/iceberg/history"
 )
 
-// Forecast is what an expiration by age would do with a table's snapshots. It rests on the metadata file alone.
+// Forecast predicts which snapshots an expiration by age would remove. It uses only the metadata file, so it is cheap
+// enough for reports on storage, but it omits the safety checks that can stop a real expiration.
 type Forecast struct {
-	Expiring   map[int64]bool
-	ForStreams map[int64]bool // old enough to expire, but needed by streaming writers
-	// BlockedBy names the setting because of which no file would be deleted, or is empty.
+	Expiring   map[int64]bool // IDs of the snapshots that would expire
+	ForStreams map[int64]bool // IDs of those that are old enough, but retained for streaming writers
+	// BlockedBy names the setting that prevents an expiration from deleting any file, such as "gc.enabled", or is
+	// InvalidRetention. The maps are then empty. It is "" if nothing prevents that.
 	BlockedBy string
 
 	meta table.Metadata
@@ -22,7 +24,7 @@ type Forecast struct {
 // InvalidRetention is the Forecast.BlockedBy of a table whose retention settings are invalid.
 const InvalidRetention = "invalid retention"
 
-// NewForecast plans an expiration of tbl at the time now.
+// NewForecast predicts which snapshots of tbl an expiration by age would remove at the time now. It sends no request.
 func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 	switch {
 	case ownership.MayDelete(tbl.Properties()) != nil:
@@ -49,14 +51,20 @@ func NewForecast(tbl *table.Table, o Options, now time.Time) Forecast {
 	return f
 }
 
-// EstimateBytesFreed estimates the size of the files that the expiration would delete from the summaries of
-// the snapshots. The result is too low, unless removed files were added again or are outside the table's location.
+// EstimateBytesFreed estimates the size of the data and delete files that the expiration would delete. It uses only
+// snapshot summaries. The result is a lower bound, unless removed files were added again or are outside the table's
+// location.
+//
+// For example, main has the snapshots S1 to S4, and S1 and S2 expire. The commit of S2 has removed 3 GB of files, and
+// that of S3 has removed 2 GB. Only S1 and S2 have those files, so 5 GB are freed. If a tag retains S1, whose files
+// total 4 GB, then any of those files may be among the removed ones, and the estimate is 1 GB.
 func (f Forecast) EstimateBytesFreed() (bytes int64) {
 	if len(f.Expiring) == 0 {
 		return 0
 	}
 
-	// The files that were removed before the retained history of main are freed, unless another snapshot has them.
+	// Add the files that commits to main have removed, up to the oldest snapshot of its unbroken retained history. That
+	// history, the recent snapshots, no longer has them.
 	isRecent := true
 	recent := map[int64]bool{}
 	for s := range history.Ancestry(f.meta, f.meta.CurrentSnapshot()) {
@@ -67,7 +75,8 @@ func (f Forecast) EstimateBytesFreed() (bytes int64) {
 		}
 	}
 
-	// Such a snapshot adds to its retained parent only the files of its own commit.
+	// Any other retained snapshot, such as a tagged one, may still have those files, so subtract all of its files. If
+	// its parent is retained too, subtract only the files that its own commit has added.
 	for _, s := range f.meta.Snapshots() {
 		switch parent := s.ParentSnapshotID; {
 		case recent[s.SnapshotID] || f.Expiring[s.SnapshotID]:

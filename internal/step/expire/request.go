@@ -17,12 +17,13 @@ import (
 	"compactor/internal/tablename"
 )
 
-// maxSingleRemovals is the largest number of snapshots that are removed with one update each.
-// Servers limit the size of a request.
+// maxSingleRemovals is the most snapshots that a commit request removes with a separate update for each. More snapshots
+// are removed with a single update, because servers limit the size of a request.
 const maxSingleRemovals = 10000
 
-// removeSnapshotUpdates returns one update per snapshot, up to maxSingleRemovals. Catalogs built on
-// Iceberg Java before 1.9 reject an update that removes several snapshots.
+// removeSnapshotUpdates returns the updates that remove the snapshots with the given IDs. It returns one update per
+// snapshot, because catalogs built on Iceberg Java before 1.9 reject an update that removes several. For more than
+// maxSingleRemovals snapshots, it returns a single update.
 func removeSnapshotUpdates(ids []int64) (updates []table.Update) {
 	if len(ids) > maxSingleRemovals {
 		return []table.Update{table.NewRemoveSnapshotsUpdate(ids, false)}
@@ -35,14 +36,16 @@ func removeSnapshotUpdates(ids []int64) (updates []table.Update) {
 	return updates
 }
 
-// snapshotRemoval is an update that removes one snapshot when sent to a server. When the updates
-// are applied locally, the first removes all snapshots, because separate removals take quadratic time.
+// snapshotRemoval is an update that removes one snapshot when it is sent to a server, but behaves differently when
+// compactor applies it to the metadata itself. There, the first update of a request removes all of the request's
+// snapshots and the others do nothing, because separate removals take quadratic time.
 type snapshotRemoval struct {
 	table.Update
 
-	localIDs []int64
+	localIDs []int64 // the snapshots that Apply removes; nil in all updates but the first
 }
 
+// Apply removes all snapshots of the request from b if r is the request's first removal, and otherwise does nothing.
 func (r snapshotRemoval) Apply(b *table.MetadataBuilder) error {
 	if len(r.localIDs) == 0 {
 		return nil
@@ -95,7 +98,8 @@ func newRequest(tbl *table.Table, p expirationPlan) table.TableCommit {
 	return table.TableCommit{Identifier: tbl.Identifier(), Requirements: reqs, Updates: updates}
 }
 
-// describeRefChange describes a ref that differs between base and current, or returns "".
+// describeRefChange returns a phrase for an error message about one branch or tag that was added, changed or removed
+// between base and current. It returns "" if the refs are the same.
 func describeRefChange(base, current table.Metadata) string {
 	before, after := maps.Collect(base.Refs()), maps.Collect(current.Refs())
 	for n, r := range after {
@@ -129,10 +133,13 @@ func simulateExpiration(tbl *table.Table, plan expirationPlan) (*table.Table, er
 	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), nil
 }
 
-// expirationChange is the commit.Change that removes snapshots, refs, schemas and specs. It adds no snapshot, so only their
-// absence shows that the commit was applied.
+// expirationChange tells the committer what an expiration's request may contain, and how to find out whether the
+// request was applied. An expiration adds no snapshot, so only the absence of the removed snapshots, refs, schemas and
+// specs shows that. It implements commit.Change.
 type expirationChange struct{ plan expirationPlan }
 
+// Allows reports whether an expiration's request may contain an update with the given action. Only removals are
+// allowed.
 func (expirationChange) Allows(action string) bool {
 	return slices.Contains([]string{
 		table.UpdateRemoveSnapshots, table.UpdateRemoveSnapshotRef, table.UpdateRemoveStatistics,
@@ -140,9 +147,11 @@ func (expirationChange) Allows(action string) bool {
 	}, action)
 }
 
+// KeptFiles tells the operator what has happened to the files if the outcome of the commit is unknown.
 func (expirationChange) KeptFiles() string { return "no file was deleted" }
 
-// IsApplied reports whether everything that the plan removes is absent from the table.
+// IsApplied reports whether everything that the plan removes is absent from current. The snapshot ID that it returns is
+// always 0, because an expiration creates no snapshot.
 func (c expirationChange) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
 	meta := current.Metadata()
 	present := slices.ContainsFunc(c.plan.ids(), func(id int64) bool { return meta.SnapshotByID(id) != nil }) ||
@@ -154,8 +163,9 @@ func (c expirationChange) IsApplied(_ context.Context, _ commit.Request, current
 	return !present, 0, nil
 }
 
-// Precheck verifies that the refs have not changed since planning. The request asserts every known
-// ref, but it cannot assert that no ref was added, and a catalog drops a ref with its snapshot.
+// Precheck returns ErrConflict if a branch or tag differs between base, on which the plan was made, and current, which
+// was loaded just before the request is sent. The request asserts every known ref, but it cannot assert that no ref was
+// added. A catalog would silently drop a new ref together with its expiring snapshot.
 func (expirationChange) Precheck(base, current *table.Table) error {
 	if difference := describeRefChange(base.Metadata(), current.Metadata()); difference != "" {
 		return fmt.Errorf("%s, although the claim is held; nothing was expired: %w", difference, outcome.ErrConflict)

@@ -17,22 +17,24 @@ import (
 	"compactor/internal/result"
 )
 
-// expirationPlan lists the metadata that an expiration removes.
+// expirationPlan lists the snapshots, refs, schemas and partition specs that an expiration removes. For the report, it
+// also says why other old snapshots stay.
 type expirationPlan struct {
-	snapshots  []table.Snapshot // oldest first
-	refs       []string         // sorted
-	schemas    []int
-	specs      []int
-	streams    []result.RetainedStream
-	kept       result.OldSnapshots
-	skipReason string // Why expiration is skipped altogether.
+	snapshots  []table.Snapshot        // oldest first
+	refs       []string                // sorted
+	schemas    []int                   // IDs
+	specs      []int                   // IDs
+	streams    []result.RetainedStream // the streaming writers for which old snapshots stay
+	kept       result.OldSnapshots     // the other old snapshots that stay, counted by reason
+	skipReason string                  // why nothing may expire at all, or ""
 }
 
 func (p expirationPlan) empty() bool {
 	return len(p.snapshots) == 0 && len(p.refs) == 0 && len(p.schemas) == 0 && len(p.specs) == 0
 }
 
-// addTo lists in rep what the plan removes from tbl.
+// addTo lists in rep what the plan removes from tbl, and what it retains. It replaces what an earlier plan has listed
+// there, so an empty plan resets the report.
 func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 	rep.Snapshots = make([]result.ExpiredSnapshot, len(p.snapshots))
 	for i, s := range p.snapshots {
@@ -49,7 +51,9 @@ func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 
 func (p expirationPlan) ids() []int64 { return history.IDs(p.snapshots) }
 
-// Validate returns the error with which Run would reject o.SnapshotIDs on a table that has meta. It reads nothing.
+// Validate returns the error with which Run would reject expiring o.SnapshotIDs from a table that has meta, for example
+// because a ref or a streaming writer needs one of the snapshots. It sends no request, and so omits the checks of
+// storage.
 func Validate(meta table.Metadata, o Options) error {
 	_, err := planExpiration(meta, o, time.Now())
 	return err
@@ -73,18 +77,31 @@ func planExpiration(meta table.Metadata, o Options, now time.Time) (plan expirat
 	return protectStreams(meta, plan, o, now)
 }
 
-// planByAge applies the "Snapshot Retention Policy" of the Iceberg specification, with two
-// additions, listed last. A snapshot is retained if
+// planByAge selects the snapshots and refs that are too old at the time now. It applies the "Snapshot Retention Policy"
+// of the Iceberg specification, with two additions, listed last. A snapshot is retained if
 //
-//   - a retained ref points at it. A ref other than main is removed once its snapshot is older
-//     than max-ref-age-ms;
-//   - it is an ancestor of a retained branch, and is among the newest min-snapshots-to-keep or no
-//     older than max-snapshot-age-ms. The branch's own settings take precedence over o;
-//   - no retained ref reaches it, and it is no older than o.OlderThan;
+//   - a retained ref points at it. A ref other than main is removed once its snapshot is older than max-ref-age-ms;
+//   - it is an ancestor of a retained branch, and is among the newest min-snapshots-to-keep or no older than
+//     max-snapshot-age-ms. The branch's own settings take precedence over o;
+//   - no retained branch reaches it, and it is no older than o.OlderThan;
 //   - it is compactor's own commit, and a branch cannot be published without it; see addUnpublished; or
-//   - it was the head of a retained branch at some time during the retention period. Running
-//     queries, time travel and rollback need it, however long ago it was committed. If it is an
-//     ancestor of main, the snapshots in between are retained too; see pathFromMain.
+//   - it was the head of a retained branch at some time during the retention period. Running queries, time travel and
+//     rollback need it, however long ago it was committed. If it is an ancestor of main, the snapshots in between are
+//     retained too; see pathFromMain.
+//
+// For example, on day 30 with a retention period of 5 days, the period starts on day 25. main consists of S1 to S5, and
+// the staged writes W1 and W2 are on no branch:
+//
+//	Snapshot  Committed  Result
+//	S1        day 1      retained, because a tag points at it
+//	S2        day 10     expires: it stopped being the head on day 20
+//	S3        day 20     retained: it was the head until day 27
+//	S4        day 27     retained: committed within the period
+//	S5        day 29     retained: the head of main
+//	W1        day 22     expires
+//	W2        day 28     retained: committed within the period
+//
+// Under the specification alone, S3 would expire too.
 func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, error) {
 	if !o.Cutoff.IsZero() {
 		// An age of zero would stop protecting the snapshot that was current at the cutoff.
@@ -96,6 +113,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		return expirationPlan{}, err
 	}
 
+	// Remove the refs that are too old. Every other ref retains its snapshot, and a branch also its recent history.
 	var plan expirationPlan
 	r := retention{keep: map[int64]bool{}, formerHeads: map[int64]bool{}, reachable: map[int64]bool{}, newest: map[int64]bool{}}
 	heads := map[int64]bool{}
@@ -130,10 +148,12 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		}
 	}
 
+	// Retain the former heads, and leave no gap between them and the head of main.
 	maps.Copy(r.keep, r.formerHeads)
 	recentPath := pathFromMain(meta, r.formerHeads)
 	maps.Copy(r.keep, recentPath)
 
+	// Expire whatever no rule retains. For the report, count each old snapshot that stays under one reason.
 	for _, s := range meta.Snapshots() {
 		id := s.SnapshotID
 		isRecent := ageMillis(s, now) <= o.OlderThan.Milliseconds()
@@ -160,15 +180,18 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	return plan, nil
 }
 
-// retention holds sets of snapshot IDs.
+// retention collects the IDs of the snapshots that the retention rules keep, while planByAge examines a table's refs.
 type retention struct {
-	keep        map[int64]bool // retained by a rule
-	formerHeads map[int64]bool // retained although Iceberg Java might expire them
-	newest      map[int64]bool // within Options.RetainLast of a branch
-	reachable   map[int64]bool // from a retained branch
+	keep        map[int64]bool // retained by any rule
+	formerHeads map[int64]bool // recently a branch's head; Iceberg Java might expire them
+	newest      map[int64]bool // among the newest Options.RetainLast snapshots of a branch
+	reachable   map[int64]bool // heads and ancestors of retained branches, whether kept or not
 }
 
-// addBranch adds the ancestry of a retained branch.
+// addBranch records in r which snapshots of the branch ref are retained. Starting at the head, it keeps each snapshot
+// that is among the minimum number to keep, is within the retention period, or was still the head during that period.
+// The first snapshot that is none of these expires, with all of its ancestors, unless another rule retains them. The
+// branch's own settings take precedence over o.
 func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Options, now time.Time) {
 	minSnapshots := *cmp.Or(ref.MinSnapshotsToKeep, new(max(1, o.RetainLast)))
 	maxAge := *cmp.Or(ref.MaxSnapshotAgeMs, new(o.OlderThan.Milliseconds()))
@@ -200,8 +223,10 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 	}
 }
 
-// addUnpublished retains what compactor has committed to a write-audit-publish branch between a publish and the next
-// write. A fast-forward needs every snapshot since the head of main, however long the job pauses.
+// addUnpublished retains compactor's own commits on a write-audit-publish branch with the given head. It covers the
+// commits that directly follow the head of main, up to the first commit of another writer. Publishing fast-forwards
+// main, which needs every snapshot since the head of main, however long the job pauses. It does nothing unless the
+// table enables write-audit-publish.
 func (r retention) addUnpublished(meta table.Metadata, head *table.Snapshot) {
 	if !property.Bool(meta.Properties(), property.WAPEnabledKey, false) {
 		return
@@ -215,11 +240,13 @@ func (r retention) addUnpublished(meta table.Metadata, head *table.Snapshot) {
 	}
 }
 
-// pathFromMain returns the ancestry of main down to the oldest of the given snapshots that is part of it.
+// pathFromMain returns the IDs of the head of main and its ancestors, back to the oldest ancestor that is in snapshots.
+// For example, if main consists of S1 to S5 and snapshots has S2, the result is S2 to S5. It is empty if none of the
+// snapshots is on main.
 //
-// Whenever compactor retains a snapshot that Iceberg Java would expire, it retains this path too. Iceberg Java 1.9
-// takes a snapshot behind a gap for a commit that was rolled back, and deletes the files that it added even if they
-// are live (apache/iceberg#13568).
+// Whenever compactor retains a snapshot that Iceberg Java would expire, it retains this path too, so that main's
+// history has no gap. Iceberg Java 1.9 takes a snapshot behind a gap for a commit that was rolled back, and deletes the
+// files that it added even if they are live (apache/iceberg#13568).
 func pathFromMain(meta table.Metadata, snapshots map[int64]bool) map[int64]bool {
 	var ids []int64
 	length := 0
@@ -238,8 +265,8 @@ func leavesGap(meta table.Metadata, plan expirationPlan) bool {
 	return slices.ContainsFunc(plan.ids(), func(id int64) bool { return path[id] })
 }
 
-// afterCutoff reports whether a timestamp falls within the last maxAge milliseconds. An empty
-// period contains nothing, even if the writer's clock is ahead.
+// afterCutoff reports whether timestampMs is less than maxAge milliseconds before now, or later. If maxAge is zero, the
+// result is always false, even for a timestamp from a writer whose clock is ahead.
 func afterCutoff(timestampMs, maxAge int64, now time.Time) bool {
 	return maxAge > 0 && now.UnixMilli()-timestampMs < maxAge
 }
@@ -264,6 +291,7 @@ func planByID(meta table.Metadata, ids []int64) (expirationPlan, error) {
 	return plan, nil
 }
 
+// sortByAge sorts snapshots by commit time, oldest first.
 func sortByAge(list []table.Snapshot) {
 	slices.SortFunc(list, func(a, b table.Snapshot) int {
 		return cmp.Or(cmp.Compare(a.TimestampMs, b.TimestampMs), cmp.Compare(a.SequenceNumber, b.SequenceNumber),

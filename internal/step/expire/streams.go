@@ -13,8 +13,9 @@ import (
 	"compactor/internal/outcome"
 )
 
-// protectStreams removes from a plan the snapshots that streaming writers need. If the operator
-// named such a snapshot explicitly, it returns ErrSkipped instead of expiring only the others.
+// protectStreams returns plan without the snapshots that streaming writers need in order to be restored. If a Flink job
+// needs the complete history of a branch, it returns an empty plan that states the reason. If the operator has named a
+// needed snapshot in o.SnapshotIDs, it returns ErrSkipped instead of expiring only the others.
 func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now time.Time) (expirationPlan, error) {
 	if len(plan.snapshots) == 0 {
 		return plan, nil
@@ -39,6 +40,9 @@ func protectStreams(meta table.Metadata, plan expirationPlan, o Options, now tim
 		return expirationPlan{}, fmt.Errorf("restoring %s requires %d of the snapshots; %s: %w", writers[0], writers[0].Snapshots, advice, outcome.ErrSkipped)
 	}
 	plan.streams = writers
+
+	// Retain the needed snapshots. If one of them is an ancestor of main, also retain the snapshots in between, so that
+	// main's history has no gap.
 	maps.DeleteFunc(required, func(id int64, _ bool) bool { return !expiring[id] })
 	between := pathFromMain(meta, required)
 	plan.snapshots = slices.DeleteFunc(plan.snapshots, func(s table.Snapshot) bool { return required[s.SnapshotID] || between[s.SnapshotID] })

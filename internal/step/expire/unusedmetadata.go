@@ -11,14 +11,16 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
-// manifestUsage summarizes the manifests of the retained snapshots. It only grows, so the plan under the
-// claim reads only the manifest lists that are new since the first plan.
+// manifestUsage records which partition specs the manifests of the retained snapshots use, and whether any of them is a
+// delete manifest. That decides which specs and schemas can be removed. It only grows, so the plan under the claim
+// reads only the manifest lists that are new since the first plan.
 type manifestUsage struct {
-	read       history.Set
-	specs      map[int]bool
+	read       history.Set  // the snapshots whose manifest lists were read
+	specs      map[int]bool // IDs of the specs in use
 	hasDeletes bool
 }
 
+// add reads the manifest lists of the snapshots that u does not cover yet, and records what their manifests use.
 func (u *manifestUsage) add(ctx context.Context, tbl *table.Table, snapshots []table.Snapshot) error {
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
@@ -76,8 +78,12 @@ func unusedMetadata(meta table.Metadata, kept []table.Snapshot, usedSpecs map[in
 	return schemas, specs
 }
 
-// unusedSchemas returns the schemas that are neither used nor the only record of a needed column's
-// name or type. Among equivalent schemas, the newest is retained.
+// unusedSchemas returns the sorted IDs of the schemas that can be removed. A schema stays if its ID is in used. It also
+// stays if it is the last to record a name or a type of a column for whose field ID needed returns true. Among
+// equivalent schemas, the newest is retained.
+//
+// For example, schema 0 has the column "id int", schema 1 promotes it to long, and schema 2 adds another column. If
+// only schema 2 is used, schema 1 is removed. Schema 0 stays, because no other schema shows that id was an int.
 func unusedSchemas(schemas []*iceberg.Schema, used map[int]bool, needed func(id int) bool) (unused []int) {
 	known := map[columnAttribute]int{} // Number of retained schemas with each fact.
 	var attrs []columnAttribute
@@ -102,14 +108,16 @@ func unusedSchemas(schemas []*iceberg.Schema, used map[int]bool, needed func(id 
 	return unused
 }
 
-// columnAttribute is a name or a type that a column has in a schema.
+// columnAttribute is one name or one type that a column has in some schema. id is the column's field ID, and only one
+// of name and typ is set.
 type columnAttribute struct {
 	id        int
 	name, typ string
 }
 
-// appendColumnAttributes appends the full names of the needed columns and the types of those that are
-// not nested. It avoids a schema's lookup methods, which build and retain an index.
+// appendColumnAttributes appends to out the full name of each of the fields, and of their nested fields, for whose ID
+// needed returns true. For a primitive field, it also appends the type. prefix is the full name of the parent followed
+// by a dot, or "". It avoids a schema's lookup methods, which build and retain an index.
 func appendColumnAttributes(out []columnAttribute, prefix string, fields []iceberg.NestedField, needed func(id int) bool) []columnAttribute {
 	for _, f := range fields {
 		nested, isNested := f.Type.(iceberg.NestedType)

@@ -1,5 +1,5 @@
-// Package orphans is the step that deletes the files that a table does not reference. Package gc finds
-// and deletes them. This package holds the claim while it does, and commits nothing.
+// Package orphans is the step that deletes the files that a table does not reference. Package gc finds and deletes
+// them. This package holds the claim during the deletes, and commits nothing.
 package orphans
 
 import (
@@ -19,7 +19,9 @@ import (
 	"compactor/internal/store"
 )
 
-// Run removes the orphans of a table. tbl may have been loaded without the claim.
+// Run purges the due files of a table's trash, and then finds and removes the table's orphans. tbl may have been loaded
+// without the claim, because the orphans are checked again under the claim before they are deleted. The result
+// describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	head := tbl.CurrentSnapshot()
@@ -40,7 +42,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 	return committer.End(ctx, err)
 }
 
-// search finds the orphans and, except in a dry run, deletes them. head is as for gc.Orphans.Measure.
+// search finds the orphans of tbl, deletes them unless this is a dry run, and adds the counts to the committer's
+// result. It also aborts abandoned uploads. head matters only with o.Measure: it is the snapshot whose files count as
+// live data, or nil.
 func search(ctx context.Context, committer *commit.Committer, tbl *table.Table, head *table.Snapshot, o gc.OrphanOptions) (err error) {
 	plan := gc.NewOrphans(committer.Ownership, o, committer.Log)
 	if o.Measure {
@@ -57,7 +61,8 @@ func search(ctx context.Context, committer *commit.Committer, tbl *table.Table, 
 	return err
 }
 
-// remove deletes the orphans of plan or, in a dry run, lists them.
+// remove deletes the orphans of plan under the claim or, in a dry run, lists them. It then sets the outcome of the
+// step.
 func remove(ctx context.Context, committer *commit.Committer, plan *gc.Orphans, o gc.OrphanOptions) error {
 	switch {
 	case plan.Remaining() == 0:
@@ -90,16 +95,20 @@ func remove(ctx context.Context, committer *commit.Committer, plan *gc.Orphans, 
 	return committer.Conclude(outcome.Done, result.OrphansDeleted)
 }
 
-// rounds is the commit.Work that deletes orphans under the claim.
+// rounds is the commit.Work that deletes orphans. Between rounds, it copies a chunk of orphans to the trash without the
+// claim. In each round, it deletes the copied files under the claim, and commits nothing.
 type rounds struct {
 	committer *commit.Committer
 	plan      *gc.Orphans
 	budget    *gc.Budget
-	hasStaged bool
+	hasStaged bool // copying the first chunk to the trash has started
 }
 
-// Pending copies the next orphans to the trash while the claim is free. The step's time can end between chunks, but a
-// chunk that was copied gets its round. The first chunk always starts, so every search makes progress.
+// Pending reports whether another round has orphans to delete. If necessary, it first copies the next chunk of orphans
+// to the trash, while the claim is not held.
+//
+// If the step is out of time, it copies no further chunk, but a chunk that was copied still gets its round. The first
+// chunk is copied in any case, so that every search makes progress.
 func (rs *rounds) Pending(ctx context.Context) (bool, error) {
 	for rs.plan.NeedsStaging() {
 		if err := rs.committer.CheckTime(ctx); err != nil && rs.hasStaged {
@@ -117,10 +126,13 @@ func (rs *rounds) Pending(ctx context.Context) (bool, error) {
 	return rs.hasWork(), nil
 }
 
+// hasWork reports whether orphans are ready to be deleted, and the delete budget allows more deletes.
 func (rs *rounds) hasWork() bool { return rs.plan.IsReady() && !rs.budget.IsExhausted() }
 
-// Prepare rechecks the plan and deletes batches. It stops when another batch would exceed MaxHold, or
-// when the round yields. A file is deleted only during the hold in which the table was rechecked.
+// Prepare deletes orphans under the claim of r, and returns no work to commit. It first reads the commits since the
+// search, because a writer may have added one of the files to the table. A file is deleted only while the claim has
+// been held without a break since that check. Prepare stops when another batch would exceed MaxHold, or when the round
+// yields.
 func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	if err := rs.plan.Recheck(ctx, r.Table); err != nil {
 		return nil, err
@@ -140,12 +152,14 @@ func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared
 	return nil, nil
 }
 
+// deleteBatch deletes the next batch of orphans before deadline, and adds the failed deletes to the step's result.
 func (rs *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
 	failures, err := rs.plan.DeleteBatch(ctx, deadline)
 	rs.report(failures)
 	return err
 }
 
+// report adds files that could not be copied to the trash, or deleted, to the step's result.
 func (rs *rounds) report(failures []store.DeleteFailure) {
 	for _, f := range failures {
 		rs.committer.Result.AddFailedFile(f.Path, f.Err)
