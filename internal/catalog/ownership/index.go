@@ -21,41 +21,50 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Limits of a bounded search. Requests are estimated, because the client hides pages and retries.
+// Limits of a search with the scope Nearest. Requests are estimated, because the catalog client hides pages and
+// retries.
+//
+// For example, if the listings take 40 of the 240 requests, 200 are left. They cover 200 tables of a REST catalog, or
+// 100 of a metastore, where a table takes two requests. If 150 tables are still to be loaded, the search loads all of
+// them from the REST catalog, but only the nearest 80 from the metastore.
 const (
-	searchRequests  = 240
+	searchRequests  = 240 // for listing and loading tables
 	listingRequests = 140 // the part of searchRequests that listings may use
-	nearestTables   = 80  // how many are loaded if searchRequests cannot cover all
-	namesPerPage    = 100 // of Glue and Lakekeeper
+	nearestTables   = 80  // how many tables are loaded if searchRequests cannot cover all
+	namesPerPage    = 100 // names per listing request, as in Glue and Lakekeeper
 
-	// searchTimeout limits the listings, and then the time during which loads start.
+	// searchTimeout limits the time for the listings. It then applies again to the loads: no table starts loading after
+	// it.
 	searchTimeout = 30 * time.Second
-	loadTimeout   = 15 * time.Second
+	// loadTimeout limits the loading of one table, in any scope.
+	loadTimeout = 15 * time.Second
 
 	// searchConcurrency is how many tables are loaded concurrently. Each buffers up to 8 MiB.
 	searchConcurrency = 4
 )
 
-// Index remembers where a catalog's tables store their files, so that a run asks for each table once. It
-// never refreshes, so use one per run. The zero value is ready to use, and it is safe for concurrent use.
+// Index caches the names of a catalog's tables and where each stores its files, so that the searches of one run load
+// each table only once. It never refreshes, so use one per run. The zero value is ready to use, and it is safe for
+// concurrent use.
 type Index struct {
 	mu       sync.Mutex
 	entries  map[string]*entry // by table name
-	searched map[string]bool   // tables that have had their bounded search
+	searched map[string]bool   // tables for which a search has run, so that Nearest need not run again
 
 	listed     map[string]bool // namespaces that were listed on their own
-	isWalked   bool            // the catalog was listed within the limits
-	isComplete bool            // no limit has cut that listing short
-	listErrs   []error
+	isWalked   bool            // a listing of the whole catalog has run, possibly cut short by the limits
+	isComplete bool            // the whole catalog was listed, and no request limit cut that short
+	listErrs   []error         // the errors of all listings so far
 }
 
-// entry is a table of the catalog. It is immutable. Until the table is loaded, only ident is set.
+// entry is what an Index knows about one table of the catalog. It is immutable. Until the table is loaded, only ident
+// is set.
 type entry struct {
 	ident       table.Identifier
 	uuid        uuid.UUID
 	location    string
 	directories []string          // the location, the default data directory and the write paths
-	prepared    []store.Directory // the same, because a run compares every pair of tables
+	prepared    []store.Directory // directories, parsed in advance because a run compares every pair of tables
 	err         error             // why the table could not be loaded
 }
 
@@ -67,17 +76,20 @@ func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
 	return e
 }
 
-func (e *entry) name() string    { return tablename.String(e.ident) }
+func (e *entry) name() string { return tablename.String(e.ident) }
+
+// isPending reports whether the table is known only by name, because no attempt to load it has finished.
 func (e *entry) isPending() bool { return e.directories == nil && e.err == nil }
 
-// Add records a table that the caller has loaded.
+// Add records a table that the caller has loaded, so that searches need not load it again.
 func (idx *Index) Add(tbl *table.Table) {
 	idx.lock()
 	defer idx.mu.Unlock()
 	idx.entries[tablename.Of(tbl)] = newEntry(tbl.Identifier(), metadatafile.HeaderOf(tbl))
 }
 
-// AddListing records the names of all tables of the catalog.
+// AddListing records the names of the catalog's tables, so that searches need not list the catalog. idents must name
+// all of its tables.
 func (idx *Index) AddListing(idents []table.Identifier) {
 	idx.lock()
 	defer idx.mu.Unlock()
@@ -87,6 +99,7 @@ func (idx *Index) AddListing(idents []table.Identifier) {
 	idx.isComplete = true
 }
 
+// lock locks idx.mu, and creates the maps on first use. The caller must unlock idx.mu.
 func (idx *Index) lock() {
 	idx.mu.Lock()
 	if idx.entries == nil {
@@ -102,8 +115,10 @@ func (idx *Index) addName(ident table.Identifier) {
 	}
 }
 
-// search extends the index around a table, and returns all that it then knows. A failed request is a part of
-// the result. The error is the cause of ctx.
+// search lists and loads as much of the catalog as scope allows, starting with the tables that are most likely to share
+// files with the table own. It returns all other tables that the index then knows, but leaves SecondName, Doubt and
+// Gaps for Index.Search to fill in. A failed request is recorded in the result. search returns an error only if ctx
+// ends.
 func (idx *Index) search(ctx context.Context, cat Catalog, own table.Identifier, scope Scope) (*Neighbors, error) {
 	idx.lock()
 	defer idx.mu.Unlock()
@@ -131,7 +146,9 @@ func (idx *Index) search(ctx context.Context, cat Catalog, own table.Identifier,
 	return &Neighbors{catalog: cat, entries: idx.others(own), isListed: idx.isComplete, listErrs: slices.Clone(idx.listErrs)}, nil
 }
 
-// list adds the names in a table's namespace and then those in the others. It returns the number of requests.
+// list adds the names of the catalog's tables to the index, starting with those in namespace. With the scope Nearest,
+// it stops at listingRequests or searchTimeout. Errors are collected in idx.listErrs. It returns the estimated number
+// of requests that it has sent. The caller must hold idx.mu.
 func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identifier, scope Scope) (requests int) {
 	if idx.isComplete && len(idx.listErrs) == 0 {
 		return 0
@@ -182,7 +199,9 @@ func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identif
 	return requests
 }
 
-// load replaces pending entries with loaded or failed ones.
+// load loads the tables in pending, which are known only by name, and stores the locations or the error of each in the
+// index. With the scope Nearest, the tables whose turn comes after searchTimeout stay unloaded. The caller must hold
+// idx.mu.
 func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope Scope) error {
 	started := time.Now()
 	err := parallel.ForEach(ctx, searchConcurrency, pending, func(ctx context.Context, i int, e *entry) error {
@@ -207,8 +226,10 @@ func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope
 	return err
 }
 
-// others returns the entries of all tables but own, in no particular order. A catalog that ignores case may
-// list own under another spelling. In any other catalog, such a name is another entry.
+// others returns the entries of all tables except the table own, in no particular order.
+//
+// A catalog that ignores case may list own under another spelling. If the index lacks the exact name, names that differ
+// only in case are therefore omitted too. If it has the exact name, they are other tables.
 func (idx *Index) others(own table.Identifier) []*entry {
 	isOwn := func(e *entry) bool { return slices.Equal(e.ident, own) }
 	if idx.entries[tablename.String(own)] == nil {
@@ -219,8 +240,10 @@ func (idx *Index) others(own table.Identifier) []*entry {
 
 func namespaceOf(ident table.Identifier) table.Identifier { return ident[:len(ident)-1] }
 
-// compareDistance orders tables by how likely they are to share files with own. A second registration or a
-// renamed table tends to keep its name, as in archive.orders or orders_old, or else its namespace.
+// compareDistance compares the tables a and b by how likely they are to share files with own, and is negative if a is
+// more likely. A limited search loads tables in this order. A second registration or a renamed table tends to keep its
+// name or else its namespace. For sales.orders, the order is sales.orders_old, archive.orders, sales.customers,
+// archive.orders_old, and then all others.
 func compareDistance(own, a, b table.Identifier) int {
 	ownName := strings.ToLower(own[len(own)-1])
 	rank := func(ident table.Identifier) int {

@@ -21,15 +21,17 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// commitRaceWindow is how much later than the winner of a commit race the loser may have written
-// its metadata file, clock skew included.
+// commitRaceWindow is how much later than the winner of a commit race the loser may have written its metadata file,
+// clock skew included. A write that precedes a metadata file by less than this may therefore be the reason why that
+// file's commit failed.
 const commitRaceWindow = 10 * time.Minute
 
 // hadoopMetadataName matches vN.metadata.json and its compressed forms.
 var hadoopMetadataName = regexp.MustCompile(`^v(\d+)\.`)
 
-// VersionKey identifies a metadata file however its location is spelled. File names contain a UUID,
-// except for Hadoop-style names, which are unique only within their directory.
+// VersionKey returns a hash that identifies a metadata file, whichever way its location is spelled. It normally hashes
+// only the file name, which contains a UUID. For a Hadoop-style name such as v12.metadata.json, which is unique only
+// within its directory, it hashes the directory too.
 func VersionKey(location string) uint64 {
 	if base := path.Base(location); !hadoopMetadataName.MatchString(base) {
 		return tablepath.LooseHash(base)
@@ -37,26 +39,44 @@ func VersionKey(location string) uint64 {
 	return tablepath.LooseHash(tablepath.Parse(location).Key)
 }
 
-// metadataLineage classifies the metadata files that are in storage but not in a table's metadata
-// log. docs/adr/0013-shared-tables-are-detected-before-deleting.md explains the rules.
+// metadataLineage classifies the metadata files that are in storage but not in a table's metadata log. Such a file may
+// be an old version, a failed commit, or a commit through another catalog entry, whose files must not be deleted.
+// docs/adr/0013-shared-tables-are-detected-before-deleting.md explains the rules.
+//
+// For example, the catalog points to version 12, and each metadata log holds two versions. Storage has these files:
+//
+//	6 ── 7 ── 8 ── 9 ── 10 ── 11 ── 12
+//	                           └─── 12b ── 13b
+//
+// The log of 12 names 10 and 11, so the other six files need classifying. traceAncestors reads 10, whose log names 8
+// and 9, then 8, whose log names 6 and 7, and then 6. Versions 6 to 9 are therefore ancestors of the current version,
+// and obsolete.
+//
+// 13b was built on 12b, which is not an ancestor. Writers build only on committed versions, so 12b was committed
+// through another entry, and the step stops.
+//
+// Without 13b, nothing would show whether 12b was committed, because a commit that lost the race against 12 looks the
+// same. 12b would be obsolete if compactor wrote it for this entry, if a writer has since changed rows through this
+// entry, or if its manifest list is gone. Otherwise it would be unresolved, and its files would be kept.
 type metadataLineage struct {
 	tbl     *table.Table
 	files   *store.FS
-	entryID func() (string, error) // of the table's catalog entry
+	entryID func() (string, error) // returns the ID of the table's catalog entry
 
-	unlogged       []store.Object // newest first
+	unlogged       []store.Object // the files to classify, newest first
 	versionHints   versionHintSet
-	ancestors      map[uint64]bool                  // versions that were committed through this catalog entry
-	oldestLinkedMs int64                            // timestamp of the oldest version linked to the current one
-	writes         map[string]metadatafile.Snapshot // lastWrite by metadata file
+	ancestors      map[uint64]bool                  // versions committed through this catalog entry, by VersionKey
+	oldestLinkedMs int64                            // time of the oldest version that logs link to the current one
+	writes         map[string]metadatafile.Snapshot // cache of Outline.LastWrite, by location of the metadata file
 
 	obsolete   []store.Object          // old versions and failed commits
 	unresolved []*metadatafile.Outline // either a failed commit or the current version of another entry
 
-	hasAbandonedOutputs bool
+	hasAbandonedOutputs bool // see Verdict.HasAbandonedOutputs
 }
 
-// newMetadataLineage starts from a listing, which may include files of other tables.
+// newMetadataLineage returns a lineage for those metadata files in listed that are neither tbl's current file nor in
+// its metadata log. listed may include files of other tables. Call resolve to classify the files.
 func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object, versionHints versionHintSet) *metadataLineage {
 	logged := map[uint64]bool{}
 	for _, location := range append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()) {
@@ -72,8 +92,9 @@ func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object
 	}
 }
 
-// resolve fills in obsolete and unresolved. It returns ErrSkipped if a file was certainly committed
-// through another catalog entry.
+// resolve classifies the metadata files that are not in the table's log, and fills in l.obsolete and l.unresolved. It
+// ignores the files of other tables. It returns ErrSkipped if a file proves a commit through another catalog entry. If
+// there are files to classify, it first replaces l.tbl with the result of reload.
 func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Context) (*table.Table, error)) error {
 	if len(l.unlogged) == 0 {
 		return nil
@@ -84,9 +105,9 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 		loggedSinceMs = min(loggedSinceMs, entry.TimestampMs)
 	}
 
-	// The listing is newer than the table, so it may include ordinary concurrent commits. The trace
-	// starts from the reloaded version alone: writers may have deleted the versions in between, and
-	// classify relies on a history without gaps after the horizon.
+	// The listing is newer than the table, so it may include ordinary concurrent commits. Reloading makes them
+	// ancestors. The trace starts from the reloaded version alone: writers may have deleted the versions in between,
+	// and classify relies on a history without gaps after oldestLinkedMs.
 	current, err := reload(ctx)
 	if err != nil {
 		return err
@@ -129,9 +150,14 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 	return nil
 }
 
-// traceAncestors follows metadata logs back from the current version. It reads only the oldest
-// available file of each log. Files older than sinceMs are requested only if they were listed.
+// traceAncestors finds the versions from which the current version descends, and records them in l.ancestors and the
+// time of the oldest in l.oldestLinkedMs. A metadata log holds only the latest versions, so it reads the oldest
+// available file of the log, then the oldest file of that file's log, and so on. It stops once every file to classify
+// is an ancestor, or no older log is available.
+//
+// A version older than sinceMs, in Unix milliseconds, is requested only if it is among the listed files to classify.
 func (l *metadataLineage) traceAncestors(sinceMs int64) error {
+	// unlinked holds the files to classify that no log has named so far.
 	unlinked := make(map[uint64]bool, len(l.unlogged))
 	for _, c := range l.unlogged {
 		unlinked[VersionKey(c.Path)] = true
@@ -170,8 +196,9 @@ func (l *metadataLineage) traceAncestors(sinceMs int64) error {
 	return nil
 }
 
-// readAncestor returns nil for a logged file that is unavailable. The log of a table that was moved
-// may point to a location that the table's credentials no longer cover.
+// readAncestor reads an earlier or the current metadata file of the table. It returns nil without an error if the file
+// is missing, is archived, may not be read, or is not metadata of this table. For example, the log of a table that was
+// moved may point to a location that the table's credentials no longer cover.
 func (l *metadataLineage) readAncestor(location string) (*metadatafile.Outline, error) {
 	v, err := metadatafile.ReadOutline(l.files, location)
 	if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, store.ErrArchived) {
@@ -183,16 +210,24 @@ func (l *metadataLineage) readAncestor(location string) (*metadatafile.Outline, 
 	return v, nil
 }
 
-// WasCommittedElsewhere reports whether base, the version from which some metadata file was derived, was
-// committed through another catalog entry. Writers build only on committed versions, so that is true of a
-// Base that is missing from the table's own history. That history is known without gaps from knownSinceMs on.
+// WasCommittedElsewhere reports whether base was committed through another catalog entry. base is the version on which
+// some metadata file in storage was built. Writers build only on committed versions, so base was committed somewhere.
+// If it is missing from this entry's history, which isInHistory tells, another entry has committed it.
+//
+// That history is known without gaps only after knownSinceMs, in Unix milliseconds. For an older base, or a base
+// without a file name, the result is false.
 func WasCommittedElsewhere(base table.MetadataLogEntry, isInHistory bool, knownSinceMs int64) bool {
 	return base.MetadataFile != "" && !isInHistory && base.TimestampMs > knownSinceMs
 }
 
-// classify handles a version of this table that no metadata log links to the current version.
+// classify decides about one metadata file of this table that is not a known ancestor of the current version. c is the
+// file as listed, and v is its content. It returns ErrSkipped if the file proves a commit through another catalog
+// entry. Otherwise it adds the file to l.obsolete or l.unresolved, except that an obsolete file to which a version hint
+// leads is added to neither.
 func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) error {
-	// A version hint points only to a committed version.
+	// There are two proofs of a commit elsewhere: v was built on a version that this entry never had, or a version hint
+	// leads to v. A version hint points only to a committed version. It proves nothing if v is older than the known
+	// history, where v may be an ancestor.
 	base := v.Base()
 	predatesHistory := v.UpdatedMs <= l.oldestLinkedMs
 	if WasCommittedElsewhere(base, l.ancestors[VersionKey(base.MetadataFile)], l.oldestLinkedMs) || (l.versionHints.leadTo(v.Path) && !predatesHistory) {
@@ -208,6 +243,8 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 		return nil
 	}
 
+	// v is obsolete. If it is a failed commit of compactor, find out whether the files of its snapshot are still in
+	// storage.
 	head := v.Snapshot(v.CurrentSnapshotID)
 	addsOwnSnapshot := head != nil && head.Summary.RunID != "" && head.TimestampMs > base.TimestampMs
 	if addsOwnSnapshot && !predatesHistory {
@@ -218,6 +255,8 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 		}
 		l.hasAbandonedOutputs = l.hasAbandonedOutputs || isReadable
 	}
+
+	// The versions in the log of an old version are older still, so they need not be read.
 	if predatesHistory {
 		for _, entry := range v.Log {
 			l.ancestors[VersionKey(entry.MetadataFile)] = true
@@ -229,7 +268,9 @@ func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) erro
 	return nil
 }
 
-// isObsolete reports whether v is an old version or a failed commit.
+// isObsolete reports whether v, a metadata file that is not a known ancestor of the current version, can be taken for
+// an old version or a failed commit. If not, v may be the current version of another catalog entry. predatesHistory
+// means that v is no newer than the oldest known ancestor.
 func (l *metadataLineage) isObsolete(v *metadatafile.Outline, predatesHistory bool) (bool, error) {
 	// compactor wrote the file for this entry, so no other entry can have committed it.
 	if id, err := l.entryID(); err != nil || metadatafile.IsMarked(v.Path, id) {
@@ -244,7 +285,8 @@ func (l *metadataLineage) isObsolete(v *metadatafile.Outline, predatesHistory bo
 	return !isReadable, err
 }
 
-// isReadable reports whether the manifest list of v's current snapshot, if it has one, still exists.
+// isReadable reports whether the manifest list of v's current snapshot still exists. If it does not, nobody can query
+// the table through v. A version without a snapshot or without a manifest list counts as readable.
 func (l *metadataLineage) isReadable(v *metadatafile.Outline) (bool, error) {
 	head := v.Snapshot(v.CurrentSnapshotID)
 	if head == nil || head.ManifestList == "" {
@@ -257,9 +299,12 @@ func (l *metadataLineage) isReadable(v *metadatafile.Outline) (bool, error) {
 	return found, nil
 }
 
-// isSuperseded reports whether the table's writers continued through this catalog entry after v.
-// Maintenance commits do not count, because they also succeed on a stale entry. Logged versions are
-// searched too, because the writer's snapshot may have expired.
+// isSuperseded reports whether the table's writers have continued through this catalog entry after the metadata file v
+// was written. That shows that v is not the version that they use. predatesHistory means that v is no newer than the
+// oldest known ancestor of the current version.
+//
+// Only snapshots in which another writer changed rows count, because maintenance commits also succeed on a stale entry.
+// The versions in the metadata log are searched too, because the writer's snapshot may have expired.
 func (l *metadataLineage) isSuperseded(v *metadatafile.Outline, predatesHistory bool) (bool, error) {
 	for _, location := range slices.Backward(append(history.MetadataLog(l.tbl.Metadata()), l.tbl.MetadataLocation())) {
 		if !predatesHistory && VersionKey(location) == VersionKey(v.Base().MetadataFile) {
@@ -277,6 +322,8 @@ func (l *metadataLineage) isSuperseded(v *metadatafile.Outline, predatesHistory 
 			l.writes[location] = write
 		}
 
+		// v is an old version if this entry has a write that is at least as new as v's last one. It is a failed commit
+		// if this entry has a write that v lacks, and that either came after v or may have won the race against v.
 		oldVersion := predatesHistory && write.TimestampMs >= v.LastWrite().TimestampMs
 		laterWrite := v.Snapshot(write.ID) == nil && write.TimestampMs > max(v.Base().TimestampMs, v.UpdatedMs-commitRaceWindow.Milliseconds())
 		if oldVersion || laterWrite {
@@ -286,6 +333,8 @@ func (l *metadataLineage) isSuperseded(v *metadatafile.Outline, predatesHistory 
 	return false, nil
 }
 
+// divergedError returns the ErrSkipped for a metadata file, v, that proves commits through another catalog entry. The
+// message names v and those of its predecessors that this entry never had.
 func (l *metadataLineage) divergedError(v *metadatafile.Outline) error {
 	diverged := []string{v.Path}
 	for _, entry := range slices.Backward(v.Log) {

@@ -31,7 +31,8 @@ var otherFormats = []otherFormat{
 	{"Paimon", "", []string{"schema/schema-0", "snapshot/LATEST"}},
 }
 
-// ParseOtherFormatPath returns the location and format of the table whose metadata includes path. It
+// ParseOtherFormatPath recognizes the path of a Delta Lake, Hudi or Paimon metadata file, and returns the location of
+// that table and the name of its format. For s3://b/t/_delta_log/1.json, it returns "s3://b/t" and "Delta Lake". It
 // returns empty strings for any other path.
 func ParseOtherFormatPath(path string) (location, format string) {
 	for _, f := range otherFormats {
@@ -47,8 +48,9 @@ func ParseOtherFormatPath(path string) (location, format string) {
 	return "", ""
 }
 
-// isIn reports whether location holds a table of this format. Maintenance must work without
-// permission to list, so it falls back to the markers.
+// isIn reports whether location holds a table of this format. It lists the format's log directory. If the format has
+// none, or if listing is not permitted, it probes for the marker files instead, because maintenance must work without
+// permission to list.
 func (f otherFormat) isIn(ctx context.Context, files *store.FS, location string) (bool, error) {
 	if f.logDir != "" {
 		var listErr error

@@ -23,9 +23,10 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Listing is what a listing of a table's directories shows about other tables.
+// Listing is the input of FindOtherTables: the metadata files that orphan removal has found in a table's directories,
+// and its options.
 type Listing struct {
-	Roots    []string
+	Roots    []string                  // the directories that were listed
 	Metadata map[string][]store.Object // metadata files that the table does not reference, by directory
 	// Dropped holds the UUIDs of tables that the operator has declared as dropped.
 	Dropped []string
@@ -35,21 +36,24 @@ type Listing struct {
 
 // OtherTables are the Iceberg tables whose metadata files are in another table's directories.
 type OtherTables struct {
-	// Nested maps the directories that only other tables use to a metadata file of each.
+	// Nested has the listed directories that belong to other tables, and that orphan removal must leave alone. It maps
+	// each to the newest metadata file of the table that uses it.
 	Nested map[string]*metadatafile.Header
-	// Predecessors had the table's location before it was created, or are empty.
+	// Predecessors are the tables that used this table's location before it was created, that the operator has declared
+	// as dropped, or that are empty.
 	Predecessors []*Predecessor
 }
 
 // Predecessor is a table that was dropped without purging, or renamed, before another table took its location.
 type Predecessor struct {
 	UUID       string
-	Metadata   []store.Object          // all of its metadata files
-	Versions   []*metadatafile.Outline // the versions without a successor; nil if IsDeclared
+	Metadata   []store.Object          // all of its metadata files, newest first
+	Versions   []*metadatafile.Outline // its last versions, which no other version's log names; nil if IsDeclared
 	IsDeclared bool                    // the operator has declared it as dropped
 
-	// IsEmpty means that its only version has no snapshots, so it owns no other files and can be of any age. A
-	// failed attempt to create a table that exists leaves such a version.
+	// IsEmpty means that the table has a single version without snapshots. It then owns no other files, so it counts as
+	// a predecessor even if it is newer than the table that has the location. A failed attempt to create a table that
+	// already exists leaves such a version.
 	IsEmpty bool
 }
 
@@ -62,8 +66,13 @@ func DroppedTablesCommand(tbl *table.Table, uuids []string) string {
 	return command
 }
 
-// FindOtherTables reads the start of every listed metadata file, because any of them could reveal another
-// table. It returns ErrSkipped if such a table uses tbl's location and is not a predecessor.
+// FindOtherTables finds the other Iceberg tables that have metadata files in tbl's directories, so that orphan removal
+// does not take their files for orphans. It reads the start of every metadata file in l, because any of them could
+// reveal another table.
+//
+// It returns the tables that have a subdirectory to themselves, and the predecessors, which no longer write to the
+// location. For any other table that uses tbl's location, it returns ErrSkipped, because that table's files cannot be
+// distinguished from orphans.
 func (c *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
 	found := OtherTables{Nested: map[string]*metadatafile.Header{}}
 	var sharing []*metadatafile.Header
@@ -76,6 +85,8 @@ func (c *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *tab
 			return found, fmt.Errorf("read unreferenced metadata in %s: %w", dir, err)
 		}
 
+		// Each table is declared as dropped, has separate directories, is empty or precedes tbl, or else shares tbl's
+		// location.
 		for _, other := range others {
 			p := &Predecessor{UUID: other.newest.UUID, Metadata: other.files}
 			p.IsDeclared = slices.ContainsFunc(l.Dropped, func(id string) bool { return strings.EqualFold(id, p.UUID) })
@@ -109,7 +120,9 @@ func (c *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *tab
 	return found, c.explainSharing(ctx, tbl, sharing, l.Dropped)
 }
 
-// explainSharing returns the error for tables that use tbl's location. dropped is as in Listing.
+// explainSharing returns the error that stops orphan removal because the tables in sharing use tbl's location. If the
+// catalog has one of them, the error names that table. Otherwise it gives the command that declares them as dropped,
+// along with the UUIDs in dropped, which the operator has already declared. sharing must not be empty.
 func (c *Checker) explainSharing(ctx context.Context, tbl *table.Table, sharing []*metadatafile.Header, dropped []string) error {
 	neighbors, err := c.Search(ctx, tbl, Nearest)
 	if err != nil {
@@ -127,8 +140,10 @@ func (c *Checker) explainSharing(ctx context.Context, tbl *table.Table, sharing 
 		tbl.Location(), sharing[0].UUID, sharing[0].Path, DroppedTablesCommand(tbl, uuids), outcome.ErrSkipped))
 }
 
-// separateDirs returns the directories of another table that are under the roots. It returns false if one of its
-// directories contains tbl's location or a root.
+// separateDirs reports whether another table keeps its files apart from those of tbl. If so, nested has the other
+// table's directories that are inside roots, the directories that were listed for tbl. The tables are not separate if
+// the other table's metadata file is in tbl's metadata directory. Nor are they if one of its directories contains tbl's
+// location, or is outside the roots and contains a root.
 func separateDirs(tbl *table.Table, other *metadatafile.Header, roots []string) (nested []string, isSeparate bool) {
 	if tablepath.InMetadataDir(tbl, other.Path) {
 		return nil, false
@@ -144,8 +159,9 @@ func separateDirs(tbl *table.Table, other *metadatafile.Header, roots []string) 
 	return nested, true
 }
 
-// precedes reports whether the versions are of a table that had tbl's location, and was created and last written
-// before tbl's history begins. Maintenance does not count, because it continues on a renamed table.
+// precedes reports whether another table had the same location as tbl, but was created and last written before tbl's
+// known history begins. versions and lastWriteMs describe the other table, as readHeads returns them. Maintenance
+// commits do not count as writes, because they continue on a table that was renamed.
 func precedes(versions []*metadatafile.Outline, lastWriteMs int64, tbl *table.Table) bool {
 	knownSinceMs := tbl.Metadata().LastUpdatedMillis()
 	for entry := range tbl.Metadata().PreviousFiles() {
@@ -167,8 +183,9 @@ func precedes(versions []*metadatafile.Outline, lastWriteMs int64, tbl *table.Ta
 	return len(versions) > 0
 }
 
-// readHeads returns the versions that are in no other version's metadata log, and the time of the last write in Unix
-// milliseconds. The newest file must come first.
+// readHeads reads the metadata files of one table, which must be ordered newest first. It returns the table's last
+// versions, which are those that no other version's metadata log names. It also returns when a writer last changed
+// rows, in Unix milliseconds, or 0 if no version shows that.
 func readHeads(files *store.FS, objects []store.Object) (heads []*metadatafile.Outline, lastWriteMs int64, _ error) {
 	logged := map[uint64]bool{}
 	for _, object := range objects {
@@ -202,8 +219,10 @@ type listedTable struct {
 	files  []store.Object
 }
 
-// groupByTable returns the other tables than tbl that have metadata among objects. It ignores all other files.
+// groupByTable groups the metadata files in objects by the table that they belong to. It omits the files of tbl, and
+// files that are not table metadata. reads is how many whole headers it may read concurrently.
 func groupByTable(ctx context.Context, files *store.FS, tbl *table.Table, objects []store.Object, reads int) (tables []*listedTable, _ error) {
+	// The start of a file is usually enough to identify its table.
 	objects = slices.SortedFunc(slices.Values(objects), newestFirst)
 	ids := make([]string, len(objects))
 	err := parallel.ForEach(ctx, parallel.Requests, objects, func(_ context.Context, i int, o store.Object) (err error) {
@@ -229,6 +248,7 @@ func groupByTable(ctx context.Context, files *store.FS, tbl *table.Table, object
 		return nil, err
 	}
 
+	// Group the files, and read the header of each table's newest file.
 	byID := map[string]*listedTable{}
 	for i, id := range ids {
 		if id == "" || id == tbl.Metadata().TableUUID().String() {
@@ -259,8 +279,8 @@ func newestFirst(a, b store.Object) int {
 // files of several megabytes each.
 const uuidPeekBytes = 4 << 10
 
-// peekTableUUID returns the lowercase table UUID from the start of a metadata file, or "" if the
-// UUID is not there.
+// peekTableUUID returns the lowercase table UUID from the first uuidPeekBytes of a metadata file. It returns "" if the
+// UUID is not there, as in a compressed file, or if the file no longer exists.
 func peekTableUUID(files *store.FS, path string) (id string, err error) {
 	file, _, err := files.OpenTail(path, uuidPeekBytes) // Understating the file size limits the read.
 	if errors.Is(err, fs.ErrNotExist) {

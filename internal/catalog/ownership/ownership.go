@@ -3,9 +3,13 @@
 // Iceberg does not record that, so every check has one of three results:
 //
 //   - Evidence of another user is an error that wraps outcome.ErrSkipped and says what to do. It stops the step.
-//   - A concrete doubt is a value: [Verdict.Unresolved] or [Neighbors.Doubt]. The step continues, but keeps
-//     the files in question.
+//   - A concrete doubt is a value: [Verdict.Unresolved] or [Neighbors.Doubt]. The step continues, but keeps the files
+//     in question.
 //   - Otherwise the files are the table's own. [Checker.Notes] says what was not examined.
+//
+// In this package, a version is one metadata file of a table, and an entry is a table's registration in a catalog,
+// which points to the current version. A version is unlogged if it is in storage, but is neither the current version
+// nor in its metadata log.
 //
 // [Checker.Check] examines storage, and [Checker.Search] the catalog. The rules are in
 // docs/adr/0013-shared-tables-are-detected-before-deleting.md.
@@ -37,18 +41,22 @@ const (
 	// nessieCommitKey is the property that Nessie adds to every table it serves.
 	nessieCommitKey = "nessie.commit.id"
 
-	// inFlightCommitWait is the time a writer gets between storing a metadata file and updating the catalog.
+	// inFlightCommitWait is the default of Options.CommitWait: the time that a writer may take between storing a
+	// metadata file and updating the catalog.
 	inFlightCommitWait = 20 * time.Second
 
-	// lineageLimit is how many unlogged metadata files any step but orphan removal examines. It deletes none of
-	// them, so without a limit every run would be slower than the last.
+	// lineageLimit is how many of the metadata files outside the metadata log a step examines, newest first. Only
+	// orphan removal has no limit. The other steps delete none of those files, so without a limit every run would be
+	// slower than the last.
 	lineageLimit = 1000
 )
 
-// isAbsentOrDenied reports whether a probe for another system's file found nothing.
+// isAbsentOrDenied reports whether err means that a file does not exist, or that the job may not access it. A check
+// that probes for another system's file treats both as finding nothing.
 func isAbsentOrDenied(err error) bool { return store.MayBeAbsent(err) || store.IsUnsigned(err) }
 
-// Catalog loads tables, and lists them for the search for tables that share files.
+// Catalog is the part of catalog.Catalog that the checks need. It loads tables, and lists them for the search for
+// tables that share files.
 type Catalog interface {
 	LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error)
 	LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error)
@@ -62,11 +70,12 @@ type Catalog interface {
 // Options configures a Checker.
 type Options struct {
 	Catalog Catalog
-	Index   *Index // nil searches the catalog again for every step
+	Index   *Index // the run's cache of the catalog; if nil, every step searches the catalog again
 
 	// AllowExternallyManaged accepts a location that holds another table format or a version hint.
 	AllowExternallyManaged bool
-	// CommitWait is how long a commit in flight may take to reach the catalog. Zero means 20 seconds.
+	// CommitWait is how long a writer may take between storing a metadata file and updating the catalog. A check waits
+	// until an unexplained metadata file is this old before it acts on it. Zero means 20 seconds.
 	CommitWait time.Duration
 }
 
@@ -78,7 +87,7 @@ type Checker struct {
 
 	managerChecked bool     // Check has found no other system that manages the table
 	cannotList     bool     // the metadata files could not be listed before a delete
-	gaps           []string // of the latest search
+	gaps           []string // what the latest catalog search has not examined
 }
 
 // NewChecker returns a Checker for the table that reload loads.
@@ -88,7 +97,7 @@ func NewChecker(o Options, reload func(context.Context) (*table.Table, error)) *
 	return &Checker{opts: o, reload: reload}
 }
 
-// Notes describes what the checks so far could not examine.
+// Notes returns sentences for the step's report that say what the checks so far could not examine.
 func (c *Checker) Notes() []string {
 	if c.cannotList {
 		return append([]string{"metadata files cannot be listed, so commits through another catalog are not detected"}, c.gaps...)
@@ -96,15 +105,17 @@ func (c *Checker) Notes() []string {
 	return c.gaps
 }
 
-// CheckCommit returns ErrSkipped if a commit could lose the work of another catalog entry or system.
-// It costs a few requests, regardless of the size of the table and the catalog.
+// CheckCommit returns ErrSkipped if committing to tbl could hide commits that were made through another catalog entry,
+// or by another system. It is Check for a step that deletes nothing. It costs a few requests, regardless of the size of
+// the table and the catalog.
 func (c *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
 	_, err := c.Check(ctx, tbl, Request{Commits: true})
 	return err
 }
 
-// CheckManager is the part of Checker.Check that lists no metadata files. It rejects copies of tables, and tables
-// that another system manages.
+// CheckManager returns ErrSkipped if tbl seems to be a copy of another table's directory, or if its location also holds
+// a Delta Lake, Hudi or Paimon table. allowExternallyManaged disables the second check. It is the cheap part of
+// Checker.Check: it lists no metadata files, and does not look for version hints.
 func CheckManager(ctx context.Context, tbl *table.Table, allowExternallyManaged bool) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil && !allowExternallyManaged {
@@ -116,7 +127,8 @@ func CheckManager(ctx context.Context, tbl *table.Table, allowExternallyManaged 
 	return rejectCopy(tbl, files, false)
 }
 
-// Request says what a step is about to do, and what it already knows about storage.
+// Request tells Checker.Check whether a step is about to commit or to delete files. Orphan removal also passes what its
+// own listing has found, so that Check need not list the same directories again.
 type Request struct {
 	Commits, Deletes bool
 
@@ -125,18 +137,24 @@ type Request struct {
 	VersionHintDirs []string       // the directories in them that have a version hint
 }
 
-// Verdict classifies the table's metadata files that are in storage but not in its metadata log.
+// Verdict is the result of a Check that lets the step proceed. It classifies the table's metadata files that are in
+// storage, but not in its metadata log.
 type Verdict struct {
-	// Obsolete are old versions and failed commits.
+	// Obsolete lists the metadata files of old versions and of failed commits, which orphan removal may delete.
 	Obsolete []store.Object
-	// Unresolved are either failed commits or the current versions of other catalog entries. Their files must be kept.
+	// Unresolved lists the metadata files that are either failed commits or the current versions of other catalog
+	// entries. The step must keep them, and every file that they reference.
 	Unresolved []*metadatafile.Outline
-	// HasAbandonedOutputs is true if a failed commit of compactor has left the files of a snapshot.
+	// HasAbandonedOutputs is true if a failed commit of compactor has left the files of its snapshot in storage. Only
+	// orphan removal deletes those files.
 	HasAbandonedOutputs bool
 }
 
-// Check returns ErrSkipped if storage shows that another catalog entry or system controls the table's files.
-// Every step calls it before it commits or deletes, but only once it has work.
+// Check examines storage for signs that another catalog entry or system controls the table's files, and returns
+// ErrSkipped if it finds any. The signs are another table format, a copied directory, commits that this catalog entry
+// never had, and a version hint. Otherwise the Verdict says which files the step must keep because of a doubt.
+//
+// Every step calls Check before it commits or deletes, but only once it has work.
 func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) (Verdict, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -154,9 +172,12 @@ func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) 
 		return Verdict{}, err
 	}
 
+	// Look for commits that bypassed this catalog entry. Deleting could remove their files, and committing could hide
+	// their rows.
 	lineage, err := c.traceLineage(ctx, tbl, files, request)
 	if errors.Is(err, outcome.ErrSkipped) {
-		// The advice for a second name comes first, because its commits must not be discarded.
+		// If the catalog has the table under a second name, report that instead. The other error suggests discarding
+		// the commits, which would break the second table.
 		_, searchErr := c.Search(ctx, tbl, Nearest)
 		err = cmp.Or(searchErr, err)
 	}
@@ -169,6 +190,7 @@ func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) 
 		}
 	}
 
+	// The version hint is checked last, because that needs the listing of the metadata files.
 	if checkManager {
 		err = lineage.rejectVersionHint(request.Deletes)
 		c.managerChecked = err == nil
@@ -176,7 +198,9 @@ func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) 
 	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs}, err
 }
 
-// traceLineage classifies the metadata files that are in storage but not in the table's metadata log.
+// traceLineage finds the metadata files that are in storage but not in the table's metadata log, and classifies them as
+// obsolete or unresolved. It returns ErrSkipped if one of them proves a commit through another catalog entry. For a
+// Nessie table, it examines nothing.
 func (c *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, request Request) (*metadataLineage, error) {
 	// Each Nessie branch has its own series of metadata files in the same directory.
 	if rejectNessie(tbl.Properties()) != nil {
@@ -208,15 +232,17 @@ func (c *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 	return lineage, lineage.resolve(ctx, c.reload)
 }
 
-// listMetadata lists the metadata files in the directories that the step has not listed. They are
-// evidence only. Unless the step deletes, only the next versions matter.
+// listMetadata lists the metadata files in those of the table's metadata directories that the step has not listed
+// itself. The files serve only as evidence of other users. Unless the step deletes, it lists only the versions that
+// follow the current version, which keeps the check before a commit cheap.
 //
 // A denied listing is not an error, because some catalogs and stores serve only requests for objects.
 func (c *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, request Request) ([]store.Object, error) {
 	namePrefixes := []string{""}
 	minVersion := 0
 	if !request.Deletes {
-		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions.
+		// Names are 00012-UUID.metadata.json or v12.metadata.json. The first prefix covers 100 versions: after version
+		// 1234, it is "012", which matches 01200 to 01299.
 		minVersion = metadatafile.Version(tbl.MetadataLocation()) + 1
 		namePrefixes = []string{fmt.Sprintf("%03d", minVersion/100), "v"}
 	}

@@ -10,7 +10,8 @@ import (
 	"compactor/internal/outcome"
 )
 
-// MayDelete returns an error wrapping ErrSkipped if a table's properties forbid deleting its files.
+// MayDelete returns nil if a table's properties allow deleting its files. It returns an error wrapping ErrSkipped if
+// gc.enabled is set to anything but true, or if Nessie manages the table.
 func MayDelete(props iceberg.Properties) error {
 	if err := rejectNessie(props); err != nil {
 		return err

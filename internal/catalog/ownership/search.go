@@ -26,23 +26,24 @@ type Scope int
 
 // Scope values.
 const (
-	Nearest  Scope = iota // a small catalog, or the nearest tables of a large one and all that the Index knows
+	Nearest  Scope = iota // all of a small catalog; of a large one, the likeliest tables and those in the Index
 	Complete              // every table
 	Fresh                 // every table, listed and loaded again, because the Index may predate a rename
 )
 
-// Neighbors is what a search has learned about the other tables of the catalog.
+// Neighbors is the result of searching the catalog for other tables that use one table's files.
 type Neighbors struct {
-	// SecondName is another catalog entry for the table that uses the same files, or "".
+	// SecondName is the name of another catalog entry for the same table, which uses the same files, or "" if none was
+	// found.
 	SecondName string
-	// Doubt says why such an entry may be hidden, or is "".
+	// Doubt describes an outage that may have hidden a second catalog entry for the table from the search, or is "".
 	Doubt string
-	// Gaps describes the tables that the search has not examined.
+	// Gaps holds sentences for the report that say which tables the search has not examined.
 	Gaps []string
 
 	catalog  Catalog
-	entries  []*entry
-	isListed bool // no limit has cut the listing short
+	entries  []*entry // all other tables that the Index knows
+	isListed bool     // no limit has cut the listing short
 	listErrs []error
 }
 
@@ -50,7 +51,9 @@ type Neighbors struct {
 const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both, " +
 	"and --exclude the name that writers do not use; otherwise unregister the unused name without purging its files"
 
-// Search looks for other users of tbl's files in the catalog. It fails only if ctx ends.
+// Search looks in the catalog for other tables that use tbl's files. scope says how much of the catalog it covers. It
+// returns an error only if ctx ends. Tables that cannot be listed or loaded appear in the result's Gaps and, after an
+// outage, in its Doubt.
 func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
 	if scope == Fresh {
 		return new(Index).Search(ctx, cat, tbl, Complete)
@@ -70,6 +73,7 @@ func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, sco
 		n.Doubt = "the catalog failed to list its tables"
 	}
 
+	// Look for a second name among the loaded tables. A table that was dropped since the listing is not a gap.
 	var failed, unavailable []string
 	isPartial := !n.isListed
 	for _, e := range n.entries {
@@ -99,8 +103,9 @@ func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, sco
 	return n, context.Cause(ctx)
 }
 
-// Search is like Index.Search, but returns ErrSkipped if the table has a second name, and adds the gaps to Notes.
-// Every step calls it before it deletes files, but only once it has files to delete.
+// Search looks in the catalog for other tables that use tbl's files, like Index.Search. It returns ErrSkipped if the
+// table is also registered under a second name, and adds what it could not examine to Notes. Every step calls it before
+// it deletes files, but only once it has files to delete.
 func (c *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*Neighbors, error) {
 	n, err := c.opts.Index.Search(ctx, c.opts.Catalog, tbl, scope)
 	if err != nil {
@@ -114,8 +119,11 @@ func (c *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*N
 	return n, nil
 }
 
-// isSecondName reports whether other is a second registration of tbl. The UUID alone is not enough: a copy
-// of a table in another location keeps it, and a link has no pointer of its own.
+// isSecondName reports whether other is a second registration of tbl: a separate catalog entry with the same table UUID
+// and overlapping directories. Deleting files through one of the entries would corrupt the other.
+//
+// The UUID alone is not enough. A copy of a table in another location keeps the UUID, but shares no files. A link to
+// tbl has the UUID too, but has no metadata pointer of its own, so it always shows tbl's current version.
 func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *entry) bool {
 	if !catalog.IdentityOf(tbl).HasUUID(other.uuid) {
 		return false
@@ -140,6 +148,7 @@ func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *ent
 		return false
 	}
 
+	// A link has the ID of its target. If the IDs are unavailable, assume a second registration, which keeps the files.
 	ownID, ownErr := cat.EntryID(ctx, tbl.Identifier())
 	otherID, otherErr := cat.EntryID(ctx, other.ident)
 	return ownErr != nil || otherErr != nil || ownID != otherID
@@ -157,16 +166,17 @@ func usedDirs(tbl *table.Table) []string {
 // Guest is another table of the catalog that stores files in a directory of this table.
 type Guest struct {
 	Name string
-	Dir  string
-	// IsLookalike is true if Dir is in this table's directory only when URL escapes are ignored. Whether the
-	// table has files there depends on its writers; see store.MayBeInDirectory.
+	Dir  string // the guest's location, data directory or write path
+	// IsLookalike is true if Dir is inside the searched directories only when URL escapes are ignored, as with "a b"
+	// and "a%20b". Whether the guest really has files there depends on its writers; see store.MayBeInDirectory.
 	IsLookalike bool
-	// Load loads the table's current version.
+	// Load loads the guest's current version.
 	Load func(context.Context) (*table.Table, error)
 }
 
-// Guests returns the directories inside roots to which other tables than tbl write. A listing alone does not
-// reveal a table that stores its metadata elsewhere.
+// Guests returns the other tables that write to a directory inside roots, which are directories of tbl. There is one
+// Guest per table and directory, sorted by name. A step must not delete their files. Listing roots would not reveal
+// such a table if it stores its metadata elsewhere.
 func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	var prepared []store.Directory
 	for _, root := range roots {
@@ -193,14 +203,19 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	return guests
 }
 
-// isAliasOf reports whether the entry is a link to tbl or an earlier name of it. Otherwise it would be the SecondName.
+// isAliasOf reports whether the entry is tbl itself under another name, because it has tbl's UUID and location. That is
+// a link to tbl, or the name that tbl had before a rename. A second registration matches too, but Search reports that
+// as SecondName.
 func (e *entry) isAliasOf(tbl *table.Table) bool {
 	return e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location())
 }
 
-// OwnerOf returns the name of another table than tbl whose location or write paths overlap with dir, or "". Tables may
-// share a write path, so a directory to which tbl writes counts only inside another's location. It searches the nearest
-// tables, and fails only if ctx ends.
+// OwnerOf returns the name of another table that stores files in dir, or "" if it finds none. Callers use it to avoid
+// advising the operator to let tbl delete files there. A table counts if its location or one of its write paths
+// contains dir or is inside dir. However, tables may share a write path, so if dir is a write path of tbl, only a table
+// whose location contains dir counts.
+//
+// OwnerOf searches with the scope Nearest, and fails only if ctx ends.
 func (c *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
 	n, err := c.opts.Index.search(ctx, c.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {
@@ -235,8 +250,8 @@ func (n *Neighbors) NameOf(id string) string {
 	return ""
 }
 
-// isOnOtherService reports whether err is about a file on another kind of storage than that of tbl,
-// such as S3 for a local table. The job need not have access to it.
+// isOnOtherService reports whether err is about a file on another kind of storage than tbl uses, such as S3 for a local
+// table. The job need not have access to that storage, so callers do not treat such an error as an outage.
 func isOnOtherService(err error, tbl *table.Table) bool {
 	scheme := func(location string) string {
 		scheme, _, _ := strings.Cut(tablepath.Parse(location).Store, ":")
@@ -246,8 +261,9 @@ func isOnOtherService(err error, tbl *table.Table) bool {
 	return ok && scheme(failed.Path) != scheme(tbl.Location())
 }
 
-// SharedLocationError returns the error of an orphan removal in dir, where the named table also stores files.
-// Both tables are healthy, so it is a limitation.
+// SharedLocationError returns the error that stops orphan removal because the named table also stores files in dir. It
+// wraps ErrSkipped. Both tables are healthy, so the error is marked as a limitation, which does not fail a scheduled
+// run.
 func SharedLocationError(name, dir string) error {
 	return outcome.WithLimitation(outcome.LimitationSharedLocation, fmt.Errorf("shared location: table %s also stores files in %s, where they "+
 		"cannot be distinguished from orphans; orphan removal resumes once only one table uses that directory: %w", name, dir, outcome.ErrSkipped))

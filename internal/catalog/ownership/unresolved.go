@@ -30,13 +30,15 @@ func DiscardCommand(tableName string, files ...string) string {
 	return command
 }
 
-// UnresolvedReason explains why the files of unresolved versions are kept, and what ends that.
+// UnresolvedReason returns the text for the report when a step keeps files because of metadata files that may be in use
+// by another catalog. files has the locations of those metadata files. The text includes the command that discards them
+// as failed commits.
 func UnresolvedReason(tbl *table.Table, files []string) string {
 	return "this metadata file is either a failed commit or in use by another catalog, so its files are kept until a writer commits to this table; " +
 		"if the commit failed, run: " + DiscardCommand(tablename.Of(tbl), files...)
 }
 
-// UnresolvedFiles returns the locations of the unresolved versions.
+// UnresolvedFiles returns the locations of the metadata files in v.Unresolved.
 func (v Verdict) UnresolvedFiles() (files []string) {
 	for _, version := range v.Unresolved {
 		files = append(files, version.Path)
@@ -44,8 +46,9 @@ func (v Verdict) UnresolvedFiles() (files []string) {
 	return files
 }
 
-// findMissedCommit returns an unresolved version that directly follows the current version and holds
-// another engine's change, or nil. That commit is in flight, has failed, or has bypassed the catalog entry.
+// findMissedCommit looks among l.unresolved for a metadata file that was built directly on the table's current version,
+// and that holds a change by another engine. It returns nil if there is none. The catalog does not know that commit, so
+// it is still in flight, has failed, or has bypassed this catalog entry.
 func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
 	for _, v := range l.unresolved {
 		base := v.Base()
@@ -65,9 +68,10 @@ func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
 	return nil, nil
 }
 
-// rejectMissedCommit returns ErrSkipped if storage has a commit on top of the table's current version that
-// the catalog does not know about. Its age is irrelevant: a writer that opens the highest-numbered metadata
-// file would lose it to the step's commit.
+// rejectMissedCommit returns ErrSkipped if storage has another engine's commit on top of the table's current version,
+// and the catalog does not know about it. If that commit may still be in flight, rejectMissedCommit first waits for it.
+// Beyond that, the commit's age is irrelevant: a writer that opens the highest-numbered metadata file would lose the
+// commit once the step has written a newer file.
 func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) error {
 	newer, err := l.findMissedCommit()
 	if err != nil || newer == nil {
@@ -80,7 +84,7 @@ func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 		return err
 	}
 
-	// A second name turns the doubt into evidence.
+	// A second name turns the doubt into evidence. Report that name instead of suggesting that the commit be discarded.
 	if _, err := c.Search(ctx, l.tbl, Nearest); err != nil {
 		return err
 	}
@@ -90,7 +94,9 @@ func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 		"if the catalog reads from a replica, wait for it; if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped))
 }
 
-// awaitCommit waits for as long as the commit of v may be in flight. It reports whether the catalog has left tbl.
+// awaitCommit gives the writer of the metadata file v time to update the catalog. It polls until the catalog points to
+// another metadata file than tbl's, and then returns true. It returns false if that has not happened by the time that v
+// is Options.CommitWait old. It polls at least once.
 func (c *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadatafile.Outline) (hasMoved bool, _ error) {
 	age := max(0, time.Since(time.UnixMilli(v.UpdatedMs)))
 	deadline := time.Now().Add(c.opts.CommitWait - age)
@@ -109,9 +115,12 @@ func (c *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadata
 	}
 }
 
-// FindDiscardable returns the locations of the named metadata files, which the operator takes for failed commits.
-// A name may omit the directory. The error wraps ErrSkipped if another catalog entry may use a file, and
-// ErrUsage if a file is in use or is not a version of tbl. The result is valid while tbl is the current version.
+// FindDiscardable checks that the named metadata files, which the operator has declared to be failed commits, may be
+// removed. It returns their full locations. A name may omit the directory. The result is valid only while tbl is the
+// table's current version.
+//
+// The error wraps ErrSkipped if another catalog entry may use a file. It wraps ErrUsage if a file is missing, is in
+// use, or is not a version of tbl.
 func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -124,12 +133,15 @@ func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 	if err != nil {
 		return nil, err
 	}
+
+	// A commit that is still in flight is not a failed commit, so give it time to reach the catalog.
 	for _, v := range lineage.unresolved {
 		if _, err := c.awaitCommit(ctx, tbl, v); err != nil {
 			return nil, err
 		}
 	}
 
+	// Only a version outside the table's metadata log can be discarded.
 	candidates := Verdict{Unresolved: lineage.unresolved}.UnresolvedFiles()
 	for _, object := range lineage.obsolete {
 		candidates = append(candidates, object.Path)
@@ -147,6 +159,7 @@ func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 		}
 	}
 
+	// Another entry that points to a discarded file would no longer load, so search the whole catalog.
 	neighbors, err := c.Search(ctx, tbl, Complete)
 	if err == nil && neighbors.Doubt != "" {
 		return nil, fmt.Errorf("%s, so another entry may point to %s; try again later, or, if you know that none does, delete the file: %w",

@@ -15,7 +15,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// VersionHintFile names the current version of a table that is used without a catalog.
+// VersionHintFile is the name of the version hint: the file in a metadata directory that tells readers without a
+// catalog which version is current.
 const VersionHintFile = "version-hint.text"
 
 // versionHintSet holds the contents of version hints, by directory.
@@ -36,8 +37,9 @@ func readVersionHints(files *store.FS, dirs []string) (versionHintSet, error) {
 	return set, nil
 }
 
-// leadTo reports whether a reader that starts from a version hint opens the metadata file. Such readers
-// also probe for the versions that follow the version hint.
+// leadTo reports whether a reader that starts from the version hint in the same directory may open the metadata file at
+// location. A version hint holds a version number or a file name. Readers also probe for the versions after a number,
+// so "12" leads to v12.metadata.json and to v13.metadata.json, but not to v11.metadata.json.
 func (h versionHintSet) leadTo(location string) bool {
 	versionHint := ""
 	base := path.Base(location)
@@ -58,7 +60,8 @@ func (h versionHintSet) leadTo(location string) bool {
 	return base == versionHint || strings.HasPrefix(base, versionHint+".")
 }
 
-// versionHintTarget returns the newest version of the table to which a version hint leads, or nil.
+// versionHintTarget returns the metadata file that a reader without a catalog would open: the newest version of the
+// table to which a version hint leads. It returns nil if there is none.
 func (l *metadataLineage) versionHintTarget() (*metadatafile.Outline, error) {
 	var names []string
 	for _, c := range slices.Backward(l.unlogged) {
@@ -79,9 +82,12 @@ func (l *metadataLineage) versionHintTarget() (*metadatafile.Outline, error) {
 	return nil, nil
 }
 
-// rejectVersionHint returns ErrSkipped if readers may depend on a version hint, which compactor does
-// not update. After a migration to a catalog, a version hint is often left behind. Such a version hint stops only
-// deletes, and only while its readers can still read the table.
+// rejectVersionHint returns ErrSkipped if readers may depend on a version hint, which compactor does not update.
+// deletes says whether the step is about to delete files.
+//
+// A version hint that has kept up with the table's writers stops every step. One that has fallen behind was probably
+// left over from a migration to a catalog. It stops only deletes, and only while the version that it leads to can still
+// be read.
 func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	target, err := l.versionHintTarget()
 	if target == nil {
