@@ -4,9 +4,12 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
-// Changes returns the file changes that commit checked results, ignoring failed results. Inputs and
-// unused deletes are removed, and outputs are added. The outputs get the data sequence number of the
-// snapshot that was read, so that later equality deletes still apply to them.
+// Changes returns the files that the commit of results removes and adds. checked is the result of Check or Rebase.
+// Failed results are ignored.
+//
+// The commit removes the inputs and the delete files that no longer apply to anything. It adds the outputs, and any
+// delete files that Rebase wrote for them. The outputs get the data sequence number of the snapshot that was read, so
+// that later equality deletes still apply to them.
 func Changes(results []Result, checked CheckResult) manifest.FileChanges {
 	changes := manifest.FileChanges{SnapshotID: checked.SnapshotID}
 	for _, res := range results {

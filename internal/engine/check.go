@@ -16,23 +16,26 @@ import (
 	"compactor/internal/planner"
 )
 
-// CheckResult identifies the snapshot for which a row count check has passed.
+// CheckResult is what Check or Rebase has established about a set of results. [Changes] needs it to build the commit.
 type CheckResult struct {
+	// SnapshotID is the snapshot on which the results can be committed. SequenceNumber is that of the snapshot whose
+	// files were read, and becomes the data sequence number of the outputs. Rebase advances only SnapshotID.
 	SnapshotID, SequenceNumber int64
 	// UnusedDeletes are the delete files that apply to no data file after the commit.
 	UnusedDeletes []iceberg.DataFile
 }
 
-// Check runs the checks that must pass before results are committed. It ignores failed results.
+// Check runs the checks that must pass before results are committed. planned is the plan that the groups came from, and
+// its snapshot must be the current snapshot of tbl. Failed results are ignored.
 //
 //  1. Each input is live in the plan's snapshot, with exactly the deletes that were applied.
 //  2. Input rows minus independently counted deleted rows equal output rows.
-//  3. A group passes Verify if Options.Verify is set, or if the bounds or null counts in the manifest entries
-//     of its outputs contradict those of its inputs.
+//  3. A group passes Verify if Options.Verify is set, or if the bounds or null counts in the manifest entries of its
+//     outputs contradict those of its inputs.
 //  4. No delete file to be removed applies to a remaining data file.
 //
-// It sets the row counts of the results. If a check fails, the error wraps outcome.ErrIntegrity and
-// nothing may be committed. Any other error is inconclusive, and the call can be retried.
+// Check also sets the row counts in results. If a check fails, the error wraps outcome.ErrIntegrity and nothing may be
+// committed. Any other error is inconclusive, and the call can be retried.
 func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) (CheckResult, error) {
 	checked := CheckResult{SnapshotID: planned.SnapshotID, SequenceNumber: planned.SequenceNumber}
 	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
@@ -43,6 +46,8 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner
 		return checked, fmt.Errorf("open storage of table: %w", err)
 	}
 
+	// Compare the inputs with the snapshot first. The row counts use the same lists of deletes as the rewrite did, so
+	// they would not reveal a delete file that is missing from those lists.
 	rewritten := make(map[string]bool)
 	for _, res := range results {
 		if res.Err != nil {
@@ -60,13 +65,15 @@ func (r *Rewriter) Check(ctx context.Context, tbl *table.Table, planned *planner
 		return checked, err
 	}
 
+	// Only the groups that succeeded replace their inputs. The inputs of the others keep their delete files.
 	unused := unusedDeleteFinder{live: planned.Snapshot, rewritten: rewritten, storage: storage, outputSequence: checked.SequenceNumber}
 	checked.UnusedDeletes, err = unused.find(ctx)
 	return checked, err
 }
 
-// checkGroups counts the rows of each group and verifies its values if necessary. It finishes all
-// reads of a group together, while the group's files are cached.
+// checkGroups checks the row count of each successful result, and stores the counts in results. It also compares the
+// values of inputs and outputs: for every group with Options.Verify, and otherwise for the groups whose column metrics
+// look wrong. With Options.Verify, a group is verified right after it is counted, while its files are cached.
 func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) error {
 	cache := r.newCheckCache(ctx, tbl, results, r.opts.Verify)
 	defer cache.Stop()
@@ -86,7 +93,8 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 			return fmt.Errorf("check %s: %w", res.Group.Name(), err)
 		}
 
-		// The plan remembers the references, which unusedDeleteFinder would download one by one.
+		// Find out which data files each position delete file references, while the file is cached. The plan remembers
+		// the answer, so unusedDeleteFinder need not download the files again one by one.
 		for _, d := range positionDeletes(res.Group.Files) {
 			if _, err := planned.Snapshot.ReferencedFiles(ctx, a.storage, d); err != nil {
 				return err
@@ -103,6 +111,8 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 		return err
 	}
 
+	// Without Options.Verify, only manifest entries are compared. A contradiction may be the fault of an input's
+	// metrics, so the values decide. This stage comes last because it needs the lostRows that checkRowCount sets.
 	suspicious, err := findSuspicious(ctx, tbl, planned, results)
 	if err != nil {
 		return fmt.Errorf("read the metrics of the inputs: %w", err)
@@ -117,15 +127,19 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 	})
 }
 
-// checkRowCount counts the deleted rows without the code that a rewrite uses. It returns those rows, or nil
-// if it did not have to read them all.
+// checkRowCount checks that the input rows of res minus the deleted rows equal its output rows, and stores the counts
+// in res. It finds the deleted rows without the code that a rewrite uses, so that a bug cannot confirm itself. After a
+// mismatch, the error wraps outcome.ErrIntegrity.
+//
+// It returns the deleted rows by input path, for verifyGroup to reuse. The map is nil unless Options.Verify is set or
+// the group has equality deletes, because deletion vectors are otherwise counted without being read.
 func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (rows map[string]*deletefile.Bitmap, err error) {
 	var in, deleted, out int64
 	for _, df := range res.Outputs {
 		out += df.Count()
 	}
 
-	// The manifest has the count of a deletion vector.
+	// The manifest has the count of a deletion vector, so the vector is read only if its positions are needed.
 	var toRead []snapshot.File
 	res.lostRows = make(map[string]bool)
 	needsAll := r.opts.Verify || hasEqualityDeletes(res.Group)
@@ -149,6 +163,8 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 		return nil, fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)
 	}
 
+	// A rebase needs to know which rows equality deletes removed. If another process rewrote the group, this check is
+	// the only source of that.
 	res.RowsIn, res.RowsDeleted, res.RowsOut = in, deleted, out
 	if hasEqualityDeletes(res.Group) {
 		res.dropped = rows
@@ -159,7 +175,9 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 	return rows, nil
 }
 
-// checkInputs checks that g's files and deletes match the plan's snapshot.
+// checkInputs checks that each file of g is live in the plan's snapshot, is listed there once, and has the same deletes
+// there as in g. Otherwise replacing the file could lose rows or restore deleted ones, and the error wraps
+// outcome.ErrIntegrity.
 func checkInputs(planned *planner.Plan, g planner.Group) error {
 	for _, f := range g.Files {
 		path := f.Data.FilePath()
@@ -191,7 +209,9 @@ func sameDeletes(a, b snapshot.Applied) bool {
 	return slices.Equal(deleteKeys(snapshot.Files(a.Entries())), deleteKeys(snapshot.Files(b.Entries())))
 }
 
-// deleteKeys returns a sorted list with one key per delete file. Deletion vectors can share a path.
+// deleteKeys returns a sorted list with one identifying string per delete file, by which two sets of deletes can be
+// compared. The string is the file's path. Deletion vectors can share a path, so theirs also has the offset and the
+// data file.
 func deleteKeys(files []iceberg.DataFile) []string {
 	out := make([]string, 0, len(files))
 	for _, df := range files {

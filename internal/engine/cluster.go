@@ -13,11 +13,11 @@ import (
 	"compactor/internal/planner"
 )
 
-// rankSampleFiles is the number of files sampled to rank the values of clustering columns.
+// rankSampleFiles is roughly how many files of a group are sampled to rank the values of its clustering columns.
 const rankSampleFiles = 16
 
-// rankSample returns the files from which g's clustering columns are ranked, or nil if g is not
-// clustered.
+// rankSample returns evenly spaced files of g, from which withClusterRanks learns how the values of the clustering
+// columns are distributed. It returns nil if g is not clustered by a Hilbert or Z-order curve.
 func rankSample(g planner.Group) (files []snapshot.File) {
 	if !slices.ContainsFunc(g.Sorting.Keys, func(k rowsort.Key) bool { return k.Curve != nil }) {
 		return nil
@@ -30,8 +30,9 @@ func rankSample(g planner.Group) (files []snapshot.File) {
 	return files
 }
 
-// withClusterRanks samples the clustering columns of an order from files across the group, and
-// ranks their values.
+// withClusterRanks returns a copy of order whose clustering curves are ready for sorting. A curve places a row by the
+// ranks of its values in a sample, so withClusterRanks reads the clustering columns from some files of g. It reads
+// nothing if order has no curve.
 func withClusterRanks(ctx context.Context, src datafile.Source, g planner.Group, order rowsort.Order, memory groupMemory) (_ rowsort.Order, err error) {
 	keys := slices.Clone(order.Keys)
 	for i, key := range keys {
@@ -45,6 +46,7 @@ func withClusterRanks(ctx context.Context, src datafile.Source, g planner.Group,
 	return rowsort.Order{Keys: keys}, nil
 }
 
+// rank samples the columns of curve from files, and returns a copy of curve that ranks values by that sample.
 func rank(ctx context.Context, src datafile.Source, files []snapshot.File, curve *rowsort.Curve, memory groupMemory) (*rowsort.Curve, error) {
 	storage, err := src.Open(ctx)
 	if err != nil {

@@ -22,42 +22,54 @@ import (
 )
 
 const (
-	// Without Options.Verify, keys are matched a second time for about minRecheckedRows of each
-	// partition, and for at least one in maxRecheckStride files.
+	// minRecheckedRows and maxRecheckStride size the sample with which a conversion is checked unless Options.Verify is
+	// set. In each partition, the keys of about minRecheckedRows rows are matched a second time, and those of at least
+	// one in every maxRecheckStride files.
 	minRecheckedRows = 1 << 20
 	maxRecheckStride = 8
-	// positionsPerWrite is the number of positions that are collected before they are written.
+	// positionsPerWrite is the number of deleted positions that a conversion collects in memory before it writes them.
 	positionsPerWrite = 1 << 19
 )
 
-// Conversion holds uncommitted position deletes or deletion vectors for the rows that equality deletes
-// remove. It is not safe for concurrent use.
+// Conversion is the uncommitted result of [Rewriter.ConvertDeletes]: new position deletes or deletion vectors for the
+// rows that equality deletes remove. [Conversion.Rebase] turns it into the changes of a commit. It is not safe for
+// concurrent use.
 type Conversion struct {
 	// Covered are the data files that do not need their equality deletes after the commit.
 	Covered []snapshot.File
-	// Unread are the other data files. Skipped has those that are unusable, and Failed the other errors.
+	// Unread are the data files that could not be converted, and still need their equality deletes. Skipped lists those
+	// that are missing, corrupt or unsupported. Failed has an error for each partition that failed for another reason.
 	Unread  []snapshot.File
 	Skipped []SkippedFile
 	Failed  []error
 
-	version int // format version of the table
+	version int // format version of the table, which determined the kind of the new deletes
 	outputs []convertedFile
 }
 
-// convertedFile is a data file with a new delete file, which it may share with other data files.
+// convertedFile pairs a data file with the delete file that a conversion wrote for it. Several data files may share one
+// position delete file.
 type convertedFile struct {
 	file    snapshot.File
 	deletes iceberg.DataFile
 }
 
-// ConvertDeletes finds the rows that equality deletes remove from inputs, the result of
-// [planner.NextConversion], and writes deletes for their positions. It reads only key columns.
+// ConvertDeletes finds the rows that equality deletes remove from inputs, and writes position deletes or deletion
+// vectors for those rows. inputs is the result of [planner.NextConversion]. Only key columns are read, and no data file
+// is rewritten.
 //
-// All new deletes are read back, and the keys of a sample of the files are matched a second time.
-// With Options.Verify, the sample has all files, and column bounds rule out none. A mismatch wraps
-// ErrIntegrity. The table is not changed. The caller must delete the files that are created
-// through files and that it does not commit.
+// For example, a data file has the IDs 10 to 14 at positions 0 to 4. A position delete removes position 1, and equality
+// deletes remove the IDs 11 and 13. In format version 2, the new position delete file lists only position 3. In version
+// 3, the new deletion vector has positions 1 and 3, because it replaces the existing deletes.
+//
+// All new deletes are read back, and the keys of a sample of the files are matched a second time. With Options.Verify,
+// the sample has all files, and column bounds rule out none. A mismatch wraps outcome.ErrIntegrity. Other failures to
+// convert a partition are reported in the Conversion.
+//
+// The table is not changed. The caller must delete the files that are created through files and that it does not
+// commit.
 func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (_ *Conversion, err error) {
+	// A file whose key bounds overlap those of none of its equality deletes loses no row, and need not be read.
 	matching := inputs
 	if !r.opts.Verify {
 		if matching, err = snapshot.MayMatchEqualityDeletes(ctx, tbl, inputs); err != nil {
@@ -71,6 +83,8 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 	cache := worker.newRewriteCache(ctx, tbl, partitions)
 	defer cache.Stop()
 
+	// Convert each partition on its own, so that an unreadable partition does not stop the others. A file counts as
+	// unread unless its partition reports it as covered: removing its equality deletes would restore rows.
 	var mu sync.Mutex
 	unread := make(map[*snapshot.Entry]bool)
 	err = parallel.ForEach(ctx, worker.opts.Parallel, partitions, func(ctx context.Context, _ int, g planner.Group) error {
@@ -100,6 +114,7 @@ func (r *Rewriter) ConvertDeletes(ctx context.Context, tbl *table.Table, files *
 		return nil, err
 	}
 
+	// The files that the bounds ruled out are not in unread, so they count as covered.
 	for _, f := range inputs {
 		if unread[f.Entry] {
 			out.Unread = append(out.Unread, f)
@@ -122,6 +137,8 @@ func splitByPartition(files []snapshot.File) (groups []planner.Group) {
 	return groups
 }
 
+// convertPartition does the work of ConvertDeletes for inputs, which share a partition. Files that are missing, corrupt
+// or unsupported are left out and listed in Skipped. After an error, the result must not be used.
 func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (Conversion, error) {
 	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {
@@ -134,6 +151,7 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 	}
 	out := Conversion{Covered: withoutSkipped(inputs, skipped), Skipped: skipped}
 
+	// Match the keys. Corrupt pages show only now, so start over without the affected files until none fails.
 	deleted, err := r.findDroppedRows(ctx, src, planner.Group{Files: out.Covered})
 	for ; err != nil; deleted, err = r.findDroppedRows(ctx, src, planner.Group{Files: out.Covered}) {
 		affected := affectedBy(err, out.Covered)
@@ -147,6 +165,8 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 		return out, nil
 	}
 
+	// A wrong match would delete a live row, and the equality deletes that could show it are about to be removed. An
+	// independent implementation therefore repeats the matching for a sample before anything is written.
 	a, err := r.newAuditor(ctx, src)
 	if err == nil {
 		_, err = r.auditDeletedRows(ctx, a, r.recheckSample(out.Covered), deleted)
@@ -157,7 +177,9 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 	return out, err
 }
 
-// recheckSample returns evenly spaced files. It includes the oldest, to which all deletes apply.
+// recheckSample returns the files of a partition whose keys are matched a second time, to check a conversion. With
+// Options.Verify, these are all files. Otherwise they are evenly spaced: every fifth file of a partition with 5 million
+// rows, for example. The sample includes the first file, which is the oldest, so all deletes apply to it.
 func (r *Rewriter) recheckSample(files []snapshot.File) (sample []snapshot.File) {
 	if r.opts.Verify {
 		return files
@@ -177,7 +199,7 @@ func (r *Rewriter) recheckSample(files []snapshot.File) (sample []snapshot.File)
 type conversionWriter struct {
 	tbl     *table.Table
 	storage iceio.WriteFileIO
-	vectors bool
+	vectors bool // write deletion vectors instead of position delete files
 }
 
 func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.Files) (conversionWriter, error) {
@@ -188,7 +210,9 @@ func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.F
 	return conversionWriter{tbl: tbl, storage: storage, vectors: tbl.Metadata().Version() >= 3}, nil
 }
 
-// write extends the position deletes of files, which share a partition, to all rows in deleted.
+// write writes the delete files that files need so that all rows in deleted are deleted by position, and reads them
+// back. files must share a partition, and deleted has their rows by path. The result has an element for each file whose
+// existing position deletes or deletion vector lack any of those rows.
 func (w conversionWriter) write(ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
 	existing, err := readDeletedRows(ctx, w.storage, files, writerDeletes)
 	if err != nil {
@@ -198,6 +222,7 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 		return existing[f.Data.FilePath()].Equal(deleted[f.Data.FilePath()])
 	})
 
+	// Collect the positions of consecutive files, and write them whenever there are enough, to limit memory.
 	rows := make(deletefile.Positions)
 	count := 0
 	for i, f := range files {
@@ -223,7 +248,8 @@ func (w conversionWriter) write(ctx context.Context, files []snapshot.File, dele
 	return outputs, w.readBack(ctx, outputs, deleted)
 }
 
-// flush writes rows, and returns one element for each of files.
+// flush writes the positions in rows to new delete files, and pairs each of files with the delete file that has its
+// positions. files must share a partition, and each must have a position in rows.
 func (w conversionWriter) flush(ctx context.Context, files []snapshot.File, rows deletefile.Positions) ([]convertedFile, error) {
 	first := files[0].Entry
 	partition := &planner.PartitionDeletes{Spec: *w.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*snapshot.Entry{first}}
@@ -246,7 +272,9 @@ func (w conversionWriter) flush(ctx context.Context, files []snapshot.File, rows
 	return outputs, nil
 }
 
-// readBack checks that a reader finds exactly the deleted rows without the equality deletes.
+// readBack reads the new delete files of outputs, along with the old position deletes that stay. It checks that they
+// remove exactly the rows in deleted, as they must once the equality deletes are gone. After a mismatch, the error
+// wraps outcome.ErrIntegrity.
 func (w conversionWriter) readBack(ctx context.Context, outputs []convertedFile, deleted map[string]*deletefile.Bitmap) error {
 	files := make([]snapshot.File, len(outputs))
 	for i, o := range outputs {

@@ -15,15 +15,19 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// Rebase returns the changes that commit c on head, a plan of the current snapshot of tbl. They remove
-// the equality deletes that c and covered make unnecessary. covered must have been advanced to the
-// snapshot that was converted. No keys are read again.
+// Rebase returns the changes that commit c on head, a plan of the current snapshot of tbl. The changes add the new
+// delete files, and remove the equality deletes that no data file needs any longer. No keys are read again.
+//
+// covered records the data files that earlier commits have converted. The caller must have advanced it to the snapshot
+// that c was converted from. Commits since that snapshot are handled as follows:
 //
 //   - New data files and new equality deletes are left alone.
 //   - A deletion vector that another writer has added is merged into the new vector.
 //   - The deletes of a removed data file are dropped. Its replacement keeps the equality deletes it needs.
 //   - After a rollback or a format upgrade, the error wraps ErrChanged.
 func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *snapshot.Coverage) (manifest.FileChanges, error) {
+	// A rollback may have undone equality deletes, which the new position deletes would make permanent. A format
+	// upgrade requires another kind of delete file.
 	switch {
 	case head.Snapshot == nil:
 		return manifest.FileChanges{}, changedErrorf("the table can no longer be rewritten: %s", head.Reason)
@@ -36,6 +40,7 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 		return manifest.FileChanges{}, err
 	}
 
+	// An equality delete file can go only once every data file that it applies to has been converted.
 	converted, err := covered.CoveredDeletes(tbl, head.Snapshot, c.Covered)
 	if err != nil {
 		return manifest.FileChanges{}, err
@@ -46,6 +51,8 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 		changes.Operation = table.OpReplace // Every running rewrite has read the equality deletes, and every stream skips a replace.
 	}
 
+	// Data files may share a new delete file, which is added once. A new deletion vector contains the earlier deletes
+	// of its data file, and replaces them.
 	added := make(map[iceberg.DataFile]bool)
 	for _, o := range c.outputs {
 		if !added[o.deletes] {
@@ -59,13 +66,15 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	return changes, nil
 }
 
-// deleteOperation returns the operation of a snapshot that converts recent deletes. It must not be replace: a rewrite
-// by Iceberg Java relies on newer equality deletes to stay, and looks for new position deletes only in
-// overwrite and delete snapshots. It would commit, and restore the deleted rows. For the same reason,
-// the new files must have the sequence number of their commit.
+// deleteOperation returns the operation, overwrite or delete, for a snapshot that expresses recent deletes as new
+// position deletes. It repeats the latest such operation in the branch's history, and defaults to overwrite.
 //
-// Spark's streaming reader skips each of the two operations only on request. A reader that gets past any
-// such snapshot of the branch also gets past the latest, so its operation is the safest choice.
+// The operation must not be replace. A concurrent rewrite by Iceberg Java relies on newer equality deletes to stay, and
+// looks for new position deletes only in overwrite and delete snapshots. After a replace, that rewrite would commit and
+// restore the deleted rows. For the same reason, the new files must have the sequence number of their commit.
+//
+// Spark's streaming reader skips each of the two operations only if it is configured to. A reader that keeps running
+// must get past the latest such snapshot anyway, so repeating its operation is the safest choice.
 func deleteOperation(tbl *table.Table) table.Operation {
 	for _, s := range history.Current(tbl.Metadata()) {
 		if s.Summary != nil && (s.Summary.Operation == table.OpOverwrite || s.Summary.Operation == table.OpDelete) {
@@ -75,7 +84,9 @@ func deleteOperation(tbl *table.Table) table.Operation {
 	return table.OpOverwrite
 }
 
-// rebaseOutputs drops the outputs of removed data files, and replaces outdated deletion vectors.
+// rebaseOutputs adapts the new delete files of c to the snapshot of head. It forgets those of data files that are no
+// longer live. If another writer has changed the deletes of a data file that gets a deletion vector, it writes a vector
+// that includes them. If a data file was removed and added again, the error wraps ErrChanged.
 func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan) error {
 	var valid []convertedFile
 	var outdated []snapshot.File
@@ -85,11 +96,15 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files 
 		if live == nil {
 			continue
 		}
-		// The new deletes would apply to the new entry, although the equality deletes do not.
+
+		// A file that was added again has a new manifest entry. The new deletes would apply to that entry, although the
+		// equality deletes do not.
 		if live.Sequence != o.file.SequenceNumber || head.Snapshot.IsDuplicate(path) {
 			return changedErrorf("data file %s was added again", path)
 		}
 
+		// Position delete files add up, so they stay valid. A deletion vector replaces all position-based deletes of
+		// its data file, so committing an outdated vector would restore the rows that another writer has deleted.
 		current, err := head.Snapshot.Deletes.ForFile(live)
 		if err != nil {
 			return err
@@ -110,7 +125,9 @@ func (c *Conversion) rebaseOutputs(ctx context.Context, tbl *table.Table, files 
 	return err
 }
 
-// mergeVectors writes the union of each file's current deletes and the vector that c has for it.
+// mergeVectors writes a new deletion vector for data files whose deletes another writer has changed during the
+// conversion. inputs are those files with their current deletes. Each new vector is the union of the current deletes
+// and the vector that c already has. A file whose current deletes cover all those rows gets no vector.
 func (c *Conversion) mergeVectors(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (outputs []convertedFile, err error) {
 	w, err := newConversionWriter(ctx, tbl, files)
 	if err != nil {

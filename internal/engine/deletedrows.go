@@ -18,24 +18,31 @@ import (
 // megabytes, so hiding latency is left to the read-ahead cache.
 const deleteReaders = 8
 
-// deleteReader reads position deletes and deletion vectors.
+// deleteReader is one implementation of reading position delete files and deletion vectors.
 type deleteReader struct {
+	// positions visits each record of a position delete file.
 	positions deletefile.Reader
-	vectors   func(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*deletefile.Bitmap) error
+	// vectors adds the rows of each deletion vector to the bitmap with the same index. The vectors share a Puffin file.
+	vectors func(storage iceio.IO, vectors []iceberg.DataFile, bitmaps ...*deletefile.Bitmap) error
 }
 
-// A rewrite applies deletes with one reader, and its checks use another.
+// A rewrite applies deletes with writerDeletes, and its checks use auditDeletes. The two are separate implementations,
+// so that a bug in one shows as a mismatch.
 var (
 	writerDeletes = deleteReader{deletefile.ScanPositions, deletefile.AddVectors}
 	auditDeletes  = deleteReader{deletefile.ReadPositions, deletefile.AddVectorBlobs}
 )
 
-// readDeletedRows returns the rows that position deletes and deletion vectors remove, by data file.
+// readDeletedRows returns the rows that position deletes and deletion vectors remove from files, by data file path.
+// Every file has a bitmap, which may be empty. Equality deletes are ignored. read is normally writerDeletes or
+// auditDeletes.
 func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.File, read deleteReader) (map[string]*deletefile.Bitmap, error) {
 	type target struct {
 		sync.Mutex
 		*deletefile.Bitmap
 	}
+
+	// A position delete file may also name data files that it does not apply to, so record which ones count.
 	out := make(map[string]*deletefile.Bitmap)
 	targets := make(map[string]map[string]*target) // delete file → the data files it applies to
 	for _, f := range files {
@@ -53,6 +60,7 @@ func readDeletedRows(ctx context.Context, storage iceio.IO, files []snapshot.Fil
 		return nil, err
 	}
 
+	// Read each position delete file once. Several can add to the same bitmap concurrently, hence the lock.
 	return out, parallel.ForEach(ctx, deleteReaders, positionDeletes(files), func(ctx context.Context, _ int, d *snapshot.Entry) error {
 		deletes := d.Path()
 
@@ -109,7 +117,8 @@ func positionDeletes(files []snapshot.File) (deletes []*snapshot.Entry) {
 	return deletes
 }
 
-// deletesForPath returns the position deletes and deletion vectors that may reference path.
+// deletesForPath returns those of deletes that may reference the data file at path. deletes are position delete files
+// or deletion vectors. The result lets readDeletedRows read delete files that are not in a snapshot yet.
 func deletesForPath(deletes []iceberg.DataFile, path string) (out snapshot.Applied) {
 	for _, d := range deletes {
 		switch ref := d.ReferencedDataFile(); {

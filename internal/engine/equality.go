@@ -24,24 +24,29 @@ import (
 )
 
 const (
-	// keyShards is the number of maps among which keys are divided, so that workers can add keys concurrently.
+	// keyShards is the number of maps among which the keys of equality deletes are divided, so that workers can add
+	// keys concurrently.
 	keyShards = 64
-	// keysPerInsert is the number of keys that a worker collects for a shard before it takes the lock.
+	// keysPerInsert is the number of deleted keys that a worker collects for one of those maps before it locks the map.
 	keysPerInsert = 256
-	// keyBytes is the memory per key in a map, including its growth.
+	// keyBytes estimates the memory that one deleted key takes in a map, including room for the map to grow.
 	keyBytes = 64
-	// keyReadBytes is the least memory for reading keys, and minKeyMemory the least for holding them.
+	// keyReadBytes is the least memory that is reserved for decoding key columns. minKeyMemory is the least that is
+	// reserved for the maps of deleted keys.
 	keyReadBytes = 32 << 20
 	minKeyMemory = 16 << 20
 )
 
-// keyReaders provides a reader for each list of key columns. It is safe for concurrent use.
+// keyReaders caches the readers that decode the key columns of equality deletes, from both delete files and data files.
+// It has one reader for each list of equality field IDs. It is safe for concurrent use.
 type keyReaders struct {
 	tbl     *table.Table
 	storage iceio.IO
 	readers sync.Map // formatted IDs → func() (*datafile.Reader, error)
 }
 
+// get returns the reader for the key columns with the given field IDs. The error wraps datafile.ErrUnsupported if they
+// cannot be keys.
 func (k *keyReaders) get(ids []int) (*datafile.Reader, error) {
 	get, _ := k.readers.LoadOrStore(fmt.Sprint(ids), sync.OnceValues(func() (*datafile.Reader, error) {
 		sc, err := datafile.KeySchema(k.tbl, ids)
@@ -53,28 +58,32 @@ func (k *keyReaders) get(ids []int) (*datafile.Reader, error) {
 	return get.(func() (*datafile.Reader, error))()
 }
 
-// equalityKeySet holds the keys of equality deletes that share their columns and their scope, each with the
-// highest sequence number it was deleted at.
+// equalityKeySet holds the deleted keys of the equality delete files that have the same key columns and apply to the
+// same partition, or to the whole table. For each key, it stores a 128-bit hash and the highest sequence number at
+// which the key was deleted.
 type equalityKeySet struct {
-	ids     []int // sorted field IDs
-	reader  *datafile.Reader
+	ids     []int            // sorted field IDs
+	reader  *datafile.Reader // decodes only the key columns
 	columns *schema.Schema
 	shards  [keyShards]keyShard
-	newest  int64 // highest sequence number
-	// nullLevels has an element per column. Bit n is set if a key is null at definition level n.
+	newest  int64 // highest sequence number of the delete files
+	// nullLevels records, for each nested key column, whether deleted keys are null in the field itself or in an
+	// enclosing struct. Bit n is set if a key is null at Parquet definition level n. See checkNulls.
 	nullLevels []uint64
 }
 
-// keyShard holds some of the keys of a set.
+// keyShard holds the part of an equalityKeySet that shardOf assigns to it. Each shard has its own lock.
 type keyShard struct {
 	mu          sync.Mutex
-	maxSequence map[xxh3.Uint128]int64
-	filter      keyFilter // of maxSequence, once that is complete
+	maxSequence map[xxh3.Uint128]int64 // by key hash: the highest sequence number of a delete
+	filter      keyFilter              // built from maxSequence once all keys are loaded
 }
 
-// shardOf uses bits on which neither the filter nor, in effect, the pass depends.
+// shardOf returns the index of the keyShard that holds a key hash. It uses bits that keyFilter does not use and that
+// hardly affect inPass, so that keys spread evenly over the shards and within each filter.
 func shardOf(key xxh3.Uint128) uint64 { return key.Lo >> 56 % keyShards }
 
+// add records that keys were deleted at the given sequence number. It is safe for concurrent use.
 func (s *keyShard) add(keys []xxh3.Uint128, sequence int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,8 +95,8 @@ func (s *keyShard) add(keys []xxh3.Uint128, sequence int64) {
 	}
 }
 
-// keyFilter is a Bloom filter with 16 bits per key. It rules out 99% of the other keys, each of which would
-// cost a cache miss in the much larger map.
+// keyFilter is a Bloom filter of deleted keys, with 16 bits per key. It rules out 99% of the keys that were not
+// deleted, each of which would cost a cache miss in the much larger map.
 type keyFilter []uint64
 
 func newKeyFilter(keys map[xxh3.Uint128]int64) keyFilter {
@@ -99,6 +108,7 @@ func newKeyFilter(keys map[xxh3.Uint128]int64) keyFilter {
 	return f
 }
 
+// locate returns the index of the word of f that represents key, and the bits that key sets in that word.
 func (f keyFilter) locate(key xxh3.Uint128) (word, mask uint64) {
 	word, _ = bits.Mul64(key.Hi, uint64(len(f)))
 	return word, 1<<(key.Hi&63) | 1<<(key.Hi>>6&63) | 1<<(key.Hi>>12&63)
@@ -111,25 +121,34 @@ func (f keyFilter) mayContain(key xxh3.Uint128) bool {
 
 // equalityMatcher finds the rows that equality deletes remove from a group. A rewrite drops exactly these rows.
 //
-// A second matcher exists on purpose, because a wrong match loses rows and no count would reveal it:
-// equalityChecker repeats the work in every Check. The two must share neither matching nor decoding.
+// It loads the deleted keys into maps, and then looks up the key of every data row. A row is deleted if its key was
+// deleted at a higher sequence number than that of its file. For example, key 7 is deleted at sequence numbers 5 and 9,
+// and key 8 at 5. A data file with sequence number 4 loses both keys, and one with 5 loses only key 7.
+//
+// Keys that do not fit in memory are divided by hash and processed in several passes, each of which reads all files. At
+// 64 bytes each, 10 million keys need 610 MiB, so they take four passes with 175 MiB.
+//
+// A second matcher exists on purpose, because a wrong match loses rows and no count would reveal it: equalityChecker
+// repeats the work in every Check. The two must share neither matching nor decoding.
 type equalityMatcher struct {
 	readers keyReaders
 	pool    *parallel.Pool
 	mu      sync.Mutex                   // guards the sets, except for their shards
-	sets    map[string][]*equalityKeySet // by scope: a partition, or the whole table
-	// Keys that do not fit in memory are partitioned by hash and processed in several passes.
+	sets    map[string][]*equalityKeySet // by snapshot.Entry.Scope, or "" for deletes of the whole table
+	// pass is the current pass, from 0, and passes is their number. See inPass.
 	pass, passes uint64
 }
 
-// withKeyMemory calls match with the number of bytes that it may use for the keys of the files' deletes, and
-// the pool that reads keys.
+// withKeyMemory reserves the memory for matching the equality deletes of files, and calls match while it holds that
+// memory. keyMemory is the number of bytes that match may fill with deleted keys: enough for all keys if half of the
+// group's share allows it, and at least minKeyMemory. pool provides the workers that decode key columns.
 func (r *Rewriter) withKeyMemory(ctx context.Context, files []snapshot.File, match func(keyMemory int64, pool *parallel.Pool) error) error {
 	keyMemory := max(minKeyMemory, min(keyBytes*countKeys(snapshot.EqualityDeletes(files)), r.groupShare()/2))
 	return r.withScanPool(ctx, keyMemory, keyReadBytes, func(pool *parallel.Pool) error { return match(keyMemory, pool) })
 }
 
-// countKeys returns the rows of delete files. It cannot overflow, whatever the manifests claim.
+// countKeys returns the total number of rows in equality delete files, according to their manifest entries. The result
+// is at most 2^40, so that calculations with it cannot overflow, whatever the manifests claim.
 func countKeys(deletes []*snapshot.Entry) (keys int64) {
 	for _, d := range deletes {
 		keys = min(keys+min(max(0, d.File.Count()), 1<<40), 1<<40)
@@ -137,8 +156,9 @@ func countKeys(deletes []*snapshot.Entry) (keys int64) {
 	return keys
 }
 
-// findDroppedRows returns the rows that any delete removes from a group with equality deletes, by data
-// file. For another group it returns nil.
+// findDroppedRows resolves the equality deletes of g to row positions. It returns all rows that a rewrite must omit,
+// including those deleted by position, by data file path. If g has no equality deletes, it reads nothing and returns
+// nil.
 func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, g planner.Group) (dropped map[string]*deletefile.Bitmap, err error) {
 	if !hasEqualityDeletes(g) {
 		return nil, nil
@@ -157,15 +177,20 @@ func (r *Rewriter) findDroppedRows(ctx context.Context, src datafile.Source, g p
 	})
 }
 
-// apply marks the rows that equality deletes remove from files. It makes as many passes as keyMemory requires.
+// apply adds the rows that equality deletes remove from files to deleted, which must have a bitmap for each file's
+// path. If the deleted keys need more than keyMemory bytes, it reads the files several times, for a part of the keys
+// each time.
 func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyMemory int64, deleted map[string]*deletefile.Bitmap) error {
 	deletes := snapshot.EqualityDeletes(files)
 	for m.passes = uint64(max(1, divideRoundingUp(keyBytes*countKeys(deletes), keyMemory))); m.pass < m.passes; m.pass++ {
+		// Load the deleted keys of this pass, in place of those of the previous pass.
 		m.sets = make(map[string][]*equalityKeySet)
 		err := parallel.ForEach(ctx, m.pool.Workers(), deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error { return m.load(ctx, d) })
 		if err != nil {
 			return err
 		}
+
+		// The maps are complete, so their filters can be sized and filled.
 		err = m.pool.Run(ctx, keyShards, func(_ context.Context, i int, _ *parallel.Task) error {
 			for _, sets := range m.sets {
 				for _, set := range sets {
@@ -178,6 +203,7 @@ func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyM
 			return err
 		}
 
+		// Look up the data rows. The maps no longer change, so that needs no locks.
 		err = parallel.ForEach(ctx, m.pool.Workers(), files, func(ctx context.Context, _ int, f snapshot.File) error {
 			return m.markDeleted(ctx, f, deleted[f.Data.FilePath()])
 		})
@@ -188,7 +214,8 @@ func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyM
 	return nil
 }
 
-// load reads the keys of a delete file.
+// load reads the equality delete file d, and adds the keys that belong to the current pass to the key set for its
+// partition and columns.
 func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 	scope := d.Scope()
 	if spec := m.readers.tbl.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
@@ -212,6 +239,8 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 	return nil
 }
 
+// addKeys adds decoded rows of an equality delete file with the given sequence number to set. keys has a vector for
+// each key column. Keys that belong to another pass are ignored. It is safe for concurrent use.
 func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {
 	var pending [keyShards][]xxh3.Uint128
 	nullLevels := make([]uint64, len(keys))
@@ -243,8 +272,9 @@ func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int,
 	}
 }
 
-// newKeyHasher returns a function that hashes the key of a row. As in Iceberg Java, all NaNs are equal. A
-// key in a null struct hashes like a null.
+// newKeyHasher returns a function that hashes the key of a row, given a vector for each key column. Rows match if their
+// hashes are equal. As in Iceberg Java, all NaNs are equal. A key in a null struct hashes like a null. The function is
+// not safe for concurrent use.
 func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) xxh3.Uint128 {
 	const isNull, isNaN, isValue = 0, 1, 2
 	leaves := columns.Columns()
@@ -265,7 +295,9 @@ func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) x
 	}
 }
 
-// nullLevel returns a mask for the level at which nested key i of a row is null, or 0 if there is none.
+// nullLevel tells whether the nested key column i of a row is null itself or lies in a null struct. It returns 1
+// shifted left by the Parquet definition level of the null. It returns 0 if the value is not null, or if the column is
+// not nested.
 func (s *equalityKeySet) nullLevel(keys []*column.Vector, i, row int) uint64 {
 	if _, isPresent := keys[i].Value(row); isPresent || len(s.columns.Columns()[i].Path) == 1 {
 		return 0
@@ -273,8 +305,9 @@ func (s *equalityKeySet) nullLevel(keys []*column.Vector, i, row int) uint64 {
 	return 1 << min(keys[i].Entry(row).Def, 63)
 }
 
-// checkNulls returns ErrUnsupported if a row may match only because a null struct counts as a null key.
-// The specification says that it does, but Iceberg Java keeps such a row.
+// checkNulls checks that all readers would delete a data row whose key matches a deleted key. Readers disagree if one
+// side has a null struct and the other a null field in that struct: the specification says that they match, but Iceberg
+// Java keeps the row. If that may be the case, the error wraps datafile.ErrUnsupported.
 func (s *equalityKeySet) checkNulls(keys []*column.Vector, row int) error {
 	for i := range keys {
 		if level := s.nullLevel(keys, i, row); level != 0 && level != s.nullLevels[i] {
@@ -285,12 +318,15 @@ func (s *equalityKeySet) checkNulls(keys []*column.Vector, row int) error {
 	return nil
 }
 
-// inPass reports whether the current pass handles key.
+// inPass reports whether a deleted key is loaded in the current pass. If the keys do not fit in memory together, each
+// belongs to exactly one of several passes.
 func (m *equalityMatcher) inPass(key xxh3.Uint128) bool {
 	return m.passes == 1 || key.Lo%m.passes == m.pass
 }
 
-// keySetFor returns the key set for a scope and its equality columns, creating it if necessary.
+// keySetFor returns the set that collects the deleted keys of a partition, creating it if necessary. scope identifies
+// the partition, or is empty for deletes that apply to the whole table. ids are the sorted field IDs of the key
+// columns.
 func (m *equalityMatcher) keySetFor(scope string, ids []int) (_ *equalityKeySet, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -311,7 +347,8 @@ func (m *equalityMatcher) keySetFor(scope string, ids []int) (_ *equalityKeySet,
 	return s, nil
 }
 
-// markDeleted reads the key of every row of f, and adds the rows matched by a later delete to deleted.
+// markDeleted reads the key columns of the data file f, and adds to deleted the position of each row that a loaded
+// equality delete removes. Only deletes with a higher sequence number than f's count.
 func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, deleted *deletefile.Bitmap) error {
 	var mu sync.Mutex // guards deleted
 	for _, set := range slices.Concat(m.sets[""], m.sets[f.Entry.Scope()]) {
@@ -337,7 +374,8 @@ func (m *equalityMatcher) markDeleted(ctx context.Context, f snapshot.File, dele
 	return nil
 }
 
-// match returns the rows of a batch that were deleted after a sequence number.
+// match returns the indexes of the decoded data rows whose keys s deletes. sequence is the data sequence number of
+// their file, and only later deletes count. keys has a vector for each key column. The error is that of checkNulls.
 func (s *equalityKeySet) match(sequence int64, rows int, keys []*column.Vector) (matches []int32, _ error) {
 	hash := newKeyHasher(s.columns, keys)
 	for row := range rows {

@@ -16,17 +16,20 @@ import (
 	"compactor/internal/parquet/audit"
 )
 
-// equalityChecker repeats the work of equalityMatcher. It reads and hashes keys with package audit, and takes
-// the deletes of a file from the plan instead of deriving them from partitions. It is an independent
-// verifier, so the two must not be merged.
+// equalityChecker finds the rows that equality deletes remove, to check the result of equalityMatcher. It reads and
+// hashes keys with package audit, and takes the deletes of a file from the plan instead of deriving them from
+// partitions. It is an independent verifier, so the two must not be merged.
 type equalityChecker struct {
 	auditor
-	keyMemory int64
-	deleted   map[string]*deletefile.Bitmap
+	keyMemory int64                         // bytes for the deleted keys of one pass
+	deleted   map[string]*deletefile.Bitmap // receives the deleted rows, by data file path
 }
 
-// auditDeletedRows returns the rows that any delete removes from files, without the code that a rewrite uses.
-// If found is not nil and has other rows, the error wraps outcome.ErrIntegrity.
+// auditDeletedRows returns the rows that deletes of any kind remove from files, by data file path. It serves the
+// checks, so it does not use the code with which a rewrite finds those rows.
+//
+// found is what a rewrite or a conversion has found, or nil. If it differs for any of files, the error wraps
+// outcome.ErrIntegrity.
 func (r *Rewriter) auditDeletedRows(ctx context.Context, a auditor, files []snapshot.File, found map[string]*deletefile.Bitmap) (map[string]*deletefile.Bitmap, error) {
 	deleted, err := readDeletedRows(ctx, a.storage, files, auditDeletes)
 	if err != nil {
@@ -52,7 +55,7 @@ func (r *Rewriter) auditDeletedRows(ctx context.Context, a auditor, files []snap
 	return deleted, nil
 }
 
-// applyAll marks the rows that equality deletes remove from files.
+// applyAll adds the rows that equality deletes remove from files to c.deleted.
 func (c equalityChecker) applyAll(ctx context.Context, files []snapshot.File) error {
 	sets := make(map[string][]*snapshot.Entry)
 	for _, d := range snapshot.EqualityDeletes(files) {
@@ -67,8 +70,10 @@ func (c equalityChecker) applyAll(ctx context.Context, files []snapshot.File) er
 	return nil
 }
 
-// apply marks the rows that deletes remove from files. The deletes share their partition and columns.
+// apply adds the rows that deletes remove from files to c.deleted. deletes must be equality delete files with the same
+// partition and key columns.
 func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, files []snapshot.File) (err error) {
+	// If any of the deletes applies to a file, the newest does. The other files need not be read.
 	slices.SortStableFunc(deletes, func(a, b *snapshot.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	newest := deletes[len(deletes)-1]
 	files = slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return !slices.Contains(f.Applied.Equality, newest) })
@@ -79,6 +84,7 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 		return err
 	}
 
+	// Each pass loads the part of the keys that fits in memory, and looks up all data rows in it.
 	passes := uint64(1 + keys*keyBytes/(c.keyMemory+1))
 	for pass := range passes {
 		index := &checkedKeys{pass: pass, passes: passes}
@@ -108,11 +114,13 @@ func (c equalityChecker) apply(ctx context.Context, deletes []*snapshot.Entry, f
 	return nil
 }
 
+// readKeys passes the hashed key of every row of a data or equality delete file to visit, in batches. ids are the key
+// columns, and first is the position of a batch's first row. visit may be called concurrently.
 func (c equalityChecker) readKeys(ctx context.Context, f snapshot.File, ids []int, visit func(first int64, keys []audit.Key)) error {
 	return c.open(f, func(file *audit.File, e audit.Entry) error { return file.Keys(ctx, e, ids, visit) })
 }
 
-// load fills index with the keys of deletes.
+// load reads the key columns ids of the equality delete files deletes into index, and prepares index for lookups.
 func (c equalityChecker) load(ctx context.Context, deletes []*snapshot.Entry, ids []int, index *checkedKeys) error {
 	err := parallel.ForEach(ctx, c.opts.Pool.Workers(), deletes, func(ctx context.Context, _ int, d *snapshot.Entry) error {
 		return c.readKeys(ctx, snapshot.File{Data: d.File}, ids, func(_ int64, keys []audit.Key) { index.add(keys, d.Sequence) })
@@ -132,25 +140,30 @@ func (c equalityChecker) load(ctx context.Context, deletes []*snapshot.Entry, id
 	})
 }
 
-// checkedKeys holds the deleted keys of one pass of an equalityChecker.
+// checkedKeys holds the deleted keys that an equalityChecker has in memory. If the keys do not all fit, they are
+// divided by hash among several passes, and a checkedKeys holds those of one pass.
 type checkedKeys struct {
 	pass, passes uint64
 	shards       [keyShards]checkedShard
 }
 
+// checkedShard holds a part of a checkedKeys under its own lock, so that workers can add keys concurrently.
 type checkedShard struct {
 	mu        sync.Mutex
-	deletedAt map[audit.Key]int64 // the highest sequence number
-	// candidates is a bit set that fits in the CPU's cache, and spares most rows the lookup in the map.
+	deletedAt map[audit.Key]int64 // the highest sequence number at which each key was deleted
+	// candidates is a bit set in which each deleted key sets one bit. A row whose bit is clear is not deleted. The set
+	// fits in the CPU's cache, and spares most rows the lookup in the map.
 	candidates []uint8
 }
 
+// candidate returns the byte of s.candidates and the bit in it that represent key.
 func (s *checkedShard) candidate(key audit.Key) (at *uint8, bit uint8) {
 	n := key[1] / keyShards
 	return &s.candidates[n/8&uint64(len(s.candidates)-1)], 1 << (n % 8)
 }
 
-// add is safe for concurrent use.
+// add records that keys were deleted at the given sequence number, and ignores those that belong to another pass. keys
+// must not be empty. It is safe for concurrent use.
 func (k *checkedKeys) add(keys []audit.Key, sequence int64) {
 	byShard := make([][]int32, keyShards)
 	for i, key := range keys {
@@ -171,7 +184,8 @@ func (k *checkedKeys) add(keys []audit.Key, sequence int64) {
 	}
 }
 
-// find returns the indexes of the keys that were deleted at or after a sequence number.
+// find looks up the keys of data rows, and returns the indexes of the deleted ones. oldestApplied is the sequence
+// number of the oldest equality delete that applies to their file. Deletes before it do not count.
 func (k *checkedKeys) find(keys []audit.Key, oldestApplied int64) (found []int32) {
 	for i, key := range keys {
 		s := &k.shards[key[1]%keyShards]

@@ -10,9 +10,10 @@ import (
 type Faults struct {
 	// BeforeChunk receives each column chunk and its column path before the chunk is written.
 	BeforeChunk func(path []string, chunk *column.Output)
-	// BeforeRowGroup replaces the input row groups that are about to be spliced into one.
+	// BeforeRowGroup receives the input row groups that are about to be spliced into one or added to a sort, and
+	// returns the row groups to use instead.
 	BeforeRowGroup func([]splice.RowGroup) []splice.RowGroup
-	// BeforeSortedBatch replaces each row group that has been sorted. It must not modify its
-	// argument.
+	// BeforeSortedBatch receives the sorted rows of each output row group, and returns the rows to write instead. It
+	// must not modify its argument.
 	BeforeSortedBatch func(*splice.Batch) *splice.Batch
 }

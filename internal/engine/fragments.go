@@ -6,36 +6,45 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// A small row group is worth encoding again as part of a larger one if metadata and dictionaries take much of it.
+// A small output row group is worth encoding again as part of a larger one if metadata and dictionaries take much of
+// its size.
 const (
-	// maxFragmentChunkBytes is the average size of column chunks below which they always do.
+	// maxFragmentChunkBytes is the average size of column chunks below which a small row group is always worth merging.
 	maxFragmentChunkBytes = 4 << 10
-	// minFragmentDictionaryPercent is the part of larger chunks that dictionaries must take.
+	// minFragmentDictionaryPercent is the percentage of its page bytes that dictionaries must exceed for a small row
+	// group with larger chunks to be worth merging.
 	minFragmentDictionaryPercent = 10
 )
 
-// heldFragments collects consecutive row groups that are far smaller than their inputs were in memory. That happens
-// to values that gain a dictionary, and to wide tables, whose decoded rows and parsed footers can be a hundred times
+// heldFragments buffers consecutive output row groups that turned out too small, called fragments, so that they can be
+// merged into one row group before they are written.
+//
+// Fragments arise when rows fill the memory for a row group but shrink a lot when they are encoded. That happens to
+// values that gain a dictionary, and to wide tables, whose decoded rows and parsed footers can be a hundred times
 // larger than their pages.
 type heldFragments struct {
 	limits   rowGroupLimits
-	maxBytes int64
+	maxBytes int64 // memory for the fragments
 
 	list        fragments
-	rows, bytes int64
+	rows, bytes int64 // totals of list
 }
 
-// accepts reports whether a row group is small enough to be merged with others.
+// accepts reports whether an encoded row group is worth merging with its neighbors. Metadata or dictionaries must take
+// much of its size, and there must be room to merge two row groups like it.
 func (h *heldFragments) accepts(built *splice.Built) bool {
 	isWasteful := built.ChunkBytes() < maxFragmentChunkBytes || 100*built.DictionaryBytes() > minFragmentDictionaryPercent*built.PageBytes
 	return isWasteful && h.allows(2*built.Rows, 2*built.Size)
 }
 
-// fits reports whether there is room for a row group.
+// fits reports whether built can join the buffered row groups without exceeding their memory or the preferred length of
+// the merged row group.
 func (h *heldFragments) fits(built *splice.Built) bool {
 	return h.allows(h.rows+built.Rows, h.bytes+built.Size)
 }
 
+// allows reports whether a merged row group with the given totals would fit in h's memory, and have at most the
+// preferred length.
 func (h *heldFragments) allows(rows, bytes int64) bool {
 	return bytes <= h.maxBytes && rows <= h.limits.preferredRows(float64(bytes)/float64(rows))
 }
@@ -53,7 +62,8 @@ func (h *heldFragments) take() fragments {
 	return list
 }
 
-// fragments is the rows of small row groups that are already encoded.
+// fragments is a list of consecutive small row groups that are already encoded. It implements rows by merging them into
+// one row group.
 type fragments []splice.Fragment
 
 func (f fragments) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

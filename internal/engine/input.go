@@ -25,20 +25,22 @@ import (
 const (
 	// maxWholeFetchBytes is the size up to which a file is fetched in one request.
 	maxWholeFetchBytes = 8 << 20
-	// prefetchFiles is the number of files fetched ahead of the row group being assembled.
+	// prefetchFiles is the most input files of a group that are fetched before their rows are needed.
 	prefetchFiles = 16
 	// fetchConcurrency is how many files are opened and parsed at once. Small remote files are
 	// already in the read-ahead cache by then.
 	fetchConcurrency = 8
-	// fetchCopies counts the copies of a file in memory during a fetch: ours and the storage client's.
+	// fetchCopies is how many copies of a small file are in memory while it is downloaded: ours and the storage
+	// client's.
 	fetchCopies = 2
 )
 
-// inputRowGroup is a loaded row group of an input.
+// inputRowGroup is a row group of an input file, on its way from the inputReader to the writer. When the writer
+// receives it, it is either in memory or prepared for a server-side copy.
 type inputRowGroup struct {
 	splice.RowGroup
 	input *inputFile
-	cost  int64 // bytes it holds of the reader's budget
+	cost  int64 // bytes of inputReader.memory that the receiver must release
 }
 
 // inputFile is an open input file. It is closed once its row groups are in memory.
@@ -46,17 +48,19 @@ type inputFile struct {
 	source iceio.File // nil once it is closed
 }
 
-// inputReader prefetches the files of a group in order, within a memory budget.
+// inputReader reads the input files of a group ahead of the writer, within a memory budget, and delivers their row
+// groups in order. A small file is downloaded whole. A large file, above maxWholeFetchBytes, is loaded one row group at
+// a time, except for the row groups that the object store can copy.
 type inputReader struct {
 	storage     iceio.IO
 	files       *datafile.Reader
-	ranges      tableio.Ranges  // nil if unsupported
+	ranges      tableio.Ranges  // nil if the object store has no tail reads and server-side copies
 	copyOptions *splice.Options // output options; nil disables server-side copies
 	limits      groupMemory
 	rowGroups   rowGroupLimits
-	memory      *parallel.Semaphore
-	isTooCoarse func(splice.RowGroup) bool
-	deleted     map[string]*deletefile.Bitmap
+	memory      *parallel.Semaphore           // bytes of loaded inputs
+	isTooCoarse func(splice.RowGroup) bool    // see run.isTooCoarse
+	deleted     map[string]*deletefile.Bitmap // rows to omit, by input path
 
 	copyTarget   string               // a sample output path for CanCopy
 	needsIndexes func() (bool, error) // caches hasIndexedInputs
@@ -66,10 +70,11 @@ type inputReader struct {
 	columns *schema.Schema   // of the first file, and therefore of the outputs
 	shared  splice.Encodings // see findSharedEncodings
 
-	splicedRows, splicedBytes int64 // since the last server-side copy
+	// splicedRows and splicedBytes total the row groups since the last server-side copy. See completesFragment.
+	splicedRows, splicedBytes int64
 
 	mu            sync.Mutex
-	notCopied     map[string]int // large files, by reason
+	notCopied     map[string]int // see Result.NotCopied
 	largestFooter int64          // estimated bytes after parsing; 0 until a file has been opened
 }
 
@@ -83,7 +88,7 @@ type fetchResult struct {
 	err       error
 }
 
-// close closes the file. A file without row groups is closed already.
+// close closes the fetched file. If there are no row groups, inputReader.open has closed the file already.
 func (f fetchResult) close() error {
 	if len(f.rowGroups) == 0 {
 		return nil
@@ -91,24 +96,28 @@ func (f fetchResult) close() error {
 	return f.rowGroups[0].input.close()
 }
 
-// pendingFetch is a file that is being fetched.
+// pendingFetch is an input file that is being opened in the background. Fetches finish in any order, so a queue of
+// these keeps the files in order.
 type pendingFetch struct {
 	result   chan fetchResult
 	consumed chan struct{} // closed once its row groups are consumed
 }
 
-// pendingLoad is a row group that is being loaded, or the end of a file.
+// pendingLoad is an element of the queue that keeps row groups in order while they are loaded concurrently. It is
+// either a row group that is being loaded, or the marker that follows the last row group of a file.
 type pendingLoad struct {
 	loaded  chan inputRowGroup // closed without a value if loading fails
-	endFile func() error       // set instead of loaded
+	endFile func() error       // set only in a marker; closes the file
 }
 
-// run sends the row groups of files to out, in order. The receiver must release each row group's
-// cost from r.memory.
+// run reads files and sends their row groups to out, in order and without their deleted rows. It closes out when it
+// returns. The receiver must release each row group's cost from r.memory, or reading stalls.
 func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<- inputRowGroup) error {
 	defer close(out)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
+	// Start two stages that work ahead of the loop below: fetchAll opens files, and loadAll loads their row groups.
 	queue := make(chan pendingFetch, prefetchFiles)
 	r.inputs = files
 	r.needsIndexes = sync.OnceValues(func() (bool, error) { return r.hasIndexedInputs(ctx, files) })
@@ -132,13 +141,16 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 	return context.Cause(ctx)
 }
 
-// fetchAll fetches several files at once and queues them in order.
+// fetchAll is the first stage of reading a group. It opens several of files at once, downloads the small ones, and
+// sends each to queue in order. It waits whenever memory or the limit on open files is exhausted, and closes queue at
+// the end or when ctx is canceled.
 func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue chan<- pendingFetch) {
 	defer close(queue)
 	fetchers := semaphore.NewWeighted(fetchConcurrency)
 	var large chan struct{}   // closed once the row groups of the last large file are consumed
-	var ahead []chan struct{} // of the files that may not be consumed yet
+	var ahead []chan struct{} // the consumed channels of the files that may still be open
 	for _, f := range files {
+		// Limit the open files, whose parsed footers are not charged to r.memory.
 		for ; len(ahead) >= r.filesAhead(); ahead = ahead[1:] {
 			if parallel.Await(ctx, ahead[0]) != nil {
 				return
@@ -178,22 +190,25 @@ func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue
 	}
 }
 
-// filesAhead returns how many files may be open at once. A parsed footer can be larger than its whole file, and
-// only the earlier files predict its size.
+// filesAhead returns how many input files may be open at once, so that their parsed footers fit in the memory for
+// reading ahead. A parsed footer can be larger than its whole file, so the estimate is the largest footer so far. The
+// result is 1 until a file has been opened.
 func (r *inputReader) filesAhead() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return int(max(1, min(prefetchFiles, r.limits.ahead/cmp.Or(r.largestFooter, r.limits.ahead))))
 }
 
+// recordFooter notes how much memory the parsed footer of file takes, for filesAhead.
 func (r *inputReader) recordFooter(file *splice.File) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.largestFooter = max(r.largestFooter, 1, int64(len(file.Footer.RowGroups))*rowGroupMetadataSize(file))
 }
 
-// loadAll loads several row groups of the fetched files at once, and queues them in order. It passes errors to fail,
-// which must cancel ctx.
+// loadAll is the second stage of reading a group. It receives open files, loads several of their row groups at once,
+// and sends each to loads in order, followed by a marker at the end of each file. It passes errors to fail, which must
+// cancel ctx.
 func (r *inputReader) loadAll(ctx context.Context, fail func(error), files <-chan pendingFetch, loads chan<- pendingLoad) {
 	defer close(loads)
 	for file := range files {
@@ -226,8 +241,9 @@ func (r *inputReader) loadAll(ctx context.Context, fail func(error), files <-cha
 	}
 }
 
-// admit decides whether a row group is copied server-side, and otherwise waits for the memory to load it. The first
-// determines the output schema and the shared encodings.
+// admit prepares the next row group for loading, and must be called in input order. It makes the final decision whether
+// the object store copies rg. If not, it waits for the memory to load rg, unless the whole file is in memory already.
+// The first row group of a group also determines the output schema and the encodings that the outputs may keep.
 func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if r.columns == nil {
@@ -237,6 +253,8 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 		}
 	}
 
+	// inputReader.open has prepared a copy where the file allows it. These remaining conditions depend on the other
+	// inputs.
 	switch {
 	case !rg.IsCopy():
 	case !rg.MatchesSchema(r.columns):
@@ -253,6 +271,7 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 	r.splicedRows += rg.Rows()
 	r.splicedBytes += rg.Bytes()
 
+	// A file that was fetched whole is closed, and its memory is accounted for already.
 	if rg.input.source != nil {
 		if err := checkFits(r.limits, rg.RowGroup); err != nil {
 			return err
@@ -261,8 +280,9 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 		if r.memory.Acquire(ctx, rg.cost) != nil {
 			return context.Cause(ctx)
 		}
-		// The runtime collects garbage only after an allocation has exceeded its limit, and the headroom is
-		// too small for this one.
+
+		// The runtime collects garbage only after an allocation has exceeded its limit, and the headroom is too small
+		// for a row group of this size.
 		if rg.cost > r.limits.total/rowGroupsInMemory {
 			runtime.GC()
 		}
@@ -270,7 +290,8 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 	return nil
 }
 
-// load reads and checks a row group, unless it is copied server-side.
+// load reads rg into memory, and checks that its identity partition columns have the values of the file's partition. It
+// does nothing if the object store copies rg.
 func (r *inputReader) load(rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if rg.IsCopy() {
@@ -282,7 +303,7 @@ func (r *inputReader) load(rg *inputRowGroup) (err error) {
 	return rg.CheckConstants(r.files.Options)
 }
 
-// checkFits returns an UnsupportedError if a row group is too large to load.
+// checkFits returns a parquet.UnsupportedError if any of rowGroups is too large to load within limits.
 func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 	for _, rg := range rowGroups {
 		if rg.LoadBytes() > limits.input {
@@ -292,7 +313,8 @@ func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 	return nil
 }
 
-// fetchCost returns the size of a file that is fetched whole, or 0 if it is read by row group.
+// fetchCost decides how f is read. It returns the size of f if the file is small enough to be downloaded whole, and 0
+// if it is read one row group at a time. With splice.CopyAlways, no file that might be copied is downloaded whole.
 func (r *inputReader) fetchCost(f snapshot.File) int64 {
 	if size := f.Data.FileSizeBytes(); size > 0 && size <= maxWholeFetchBytes && (r.copyOptions == nil || r.copyOptions.CopyMode != splice.CopyAlways) {
 		return size
@@ -300,7 +322,12 @@ func (r *inputReader) fetchCost(f snapshot.File) int64 {
 	return 0
 }
 
-// open reads the footer, and all of a small file.
+// open reads the footer of f, and returns the row groups that have live rows. Those that qualify are prepared for a
+// server-side copy.
+//
+// cost is the result of fetchCost, and the caller must have acquired fetchCopies times that from r.memory. If cost is
+// not 0, open downloads the whole file, and the first row group carries the cost. Otherwise the file stays open so that
+// its row groups can be loaded.
 func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGroup, err error) {
 	defer func() { err = parquet.InFile(f.Data.FilePath(), err) }()
 	defer parallel.Recover(&err)
@@ -316,6 +343,7 @@ func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGro
 		}
 	}()
 
+	// After the download, only our copy of a small file remains in memory.
 	file, err := r.parse(input, f, cost > 0)
 	if err != nil {
 		return nil, err
@@ -334,6 +362,8 @@ func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGro
 		copied = r.allowCopy(f, len(all))
 	}
 
+	// Attach the manifest entry's row lineage and NaN counts and the deletes to each row group. A row group that cannot
+	// be copied is no error: it is spliced instead.
 	for _, rg := range all {
 		rg = rg.WithLineage(splice.Lineage{FirstRowID: f.FirstRowID, Sequence: f.SequenceNumber}).WithNaNs(nans)
 		if deleted != nil && deleted.Count > 0 {
@@ -362,7 +392,9 @@ func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGro
 	return rowGroups, nil
 }
 
-// openSource opens a file. For a large file it fetches the tail first.
+// openSource opens f in the object store. cost is the result of fetchCost. If it is 0, openSource fetches the tail of
+// the file, which holds the footer, and returns the object's version, on which server-side copies are conditional. The
+// version is empty otherwise, or if the object store does not support tail reads.
 func (r *inputReader) openSource(f snapshot.File, cost int64) (in iceio.File, version string, err error) {
 	if cost == 0 && r.ranges != nil && f.Data.FileSizeBytes() > 0 {
 		return r.ranges.OpenTail(f.Data.FilePath(), f.Data.FileSizeBytes())
@@ -395,16 +427,20 @@ func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
 	return false
 }
 
-// completesFragment reports whether a row group that could be copied should join the few spliced rows before it.
+// completesFragment reports whether rg should be spliced although the object store could copy it. That is the case if
+// the rows since the last copy are too few for a row group of their own, and rg fits in one row group with them. A copy
+// would leave those rows behind as a tiny row group.
 func (r *inputReader) completesFragment(rg splice.RowGroup) bool {
 	fits := r.splicedRows+rg.Rows() <= r.rowGroups.rows && r.splicedBytes+rg.Bytes() <= r.rowGroups.bytes
 	return r.copyOptions.CopyMode != splice.CopyAlways && fits && r.rowGroups.isFragment(r.splicedRows, r.splicedBytes)
 }
 
-// ruleFileSize applies to a large file that its manifest entry calls small. No memory is reserved for it.
+// ruleFileSize is the reason to skip a file that is too large to download whole, although its manifest entry says that
+// it is small. No memory has been reserved for its real size.
 const ruleFileSize parquet.Rule = "its size differs from the manifest's; run compactor repair"
 
-// parse reads the footer. If whole is set, it reads the entire file into memory and closes it.
+// parse reads the footer of input, which is the open file f. If whole is set, it reads the entire file into memory and
+// closes input.
 func (r *inputReader) parse(input *inputFile, f snapshot.File, whole bool) (*splice.File, error) {
 	if !whole {
 		file, _, err := r.files.Parse(input.source, f.Data, 0)
@@ -418,7 +454,8 @@ func (r *inputReader) parse(input *inputFile, f snapshot.File, whole bool) (*spl
 	return file, errors.Join(err, input.close())
 }
 
-// ruleOf returns the reason for an error that datafile.IsUnusable accepts.
+// ruleOf returns the short reason why a file is unusable, for an error that datafile.IsUnusable accepts. It is the rule
+// of a parquet.UnsupportedError, and a generic reason for any other error.
 func ruleOf(err error) parquet.Rule {
 	if unsupported, ok := errors.AsType[*parquet.UnsupportedError](err); ok {
 		return unsupported.Rule

@@ -12,15 +12,17 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
+// ruleEncoding is the reason not to copy a row group server-side if it has an encoding that the outputs may not keep.
 const ruleEncoding parquet.Rule = "not every reader supports the encoding, and other files do not have it"
 
 // errNothingShared ends the search for shared encodings early.
 var errNothingShared = errors.New("the files share no special encoding")
 
-// findSharedEncodings returns the special encodings that each column has in all of the files. A reader that rejects
-// one of them cannot read that column of any input, so the outputs may keep it.
+// findSharedEncodings returns, for each column, the special encodings that it has in all of files. An encoding is
+// special if not every reader supports it, such as DELTA_BYTE_ARRAY. A reader that rejects a shared encoding cannot
+// read that column of any input, so the outputs may keep the encoding without harm.
 //
-// first is one of the files. Most writers use no special encoding, and no other footer is then read.
+// first is one of files, already open. Most writers use no special encoding, and no other footer is then read.
 func (r *inputReader) findSharedEncodings(ctx context.Context, first *splice.File, files []snapshot.File) (splice.Encodings, error) {
 	shared := first.Encodings()
 	if len(shared) == 0 {
@@ -51,7 +53,8 @@ func (r *inputReader) findSharedEncodings(ctx context.Context, first *splice.Fil
 	return shared, nil
 }
 
-// withSharedEncodings completes the options of the outputs, once the first row group has been admitted.
+// withSharedEncodings returns a copy of the writer options o that lets the outputs keep the encodings that
+// findSharedEncodings has found. It must not be called before admit has seen the first row group.
 func (r *inputReader) withSharedEncodings(o splice.Options) *splice.Options {
 	o.SharedEncodings = r.shared
 	return &o

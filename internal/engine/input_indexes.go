@@ -15,16 +15,22 @@ import (
 )
 
 const (
+	// ruleLosesIndexes is the reason not to copy a row group without page indexes into an output that needs them.
 	ruleLosesIndexes parquet.Rule = "other files would lose their page indexes"
-	// maxLostIndexPercent is the part of the input bytes that may lose its page indexes. It keeps a
-	// small output of an earlier run from forcing the download of all other files.
+	// maxLostIndexPercent is the percentage of a group's input bytes that may lose their page indexes so that files
+	// without indexes can be copied server-side. It keeps a small indexed output of an earlier run from forcing the
+	// download of all other files.
 	maxLostIndexPercent = 10
 	// sampledSmallFiles is the number of small files that are checked for page indexes.
 	sampledSmallFiles = 32
 )
 
-// prepareCopy is like RowGroup.PrepareCopy, but it also protects the page indexes of other inputs.
-// An output has indexes for all row groups or none, and only splicing can add them.
+// prepareCopy prepares rg for a server-side copy from the given version of its file. If rg must be spliced instead, it
+// returns rg unchanged with a parquet.UnsupportedError that gives the reason.
+//
+// In addition to the rules of RowGroup.PrepareCopy, it protects the page indexes of other inputs. An output has indexes
+// for all row groups or none, and only splicing can add them. Copying a row group without indexes would therefore
+// remove those of the other inputs.
 func (r *inputReader) prepareCopy(rg splice.RowGroup, version string) (splice.RowGroup, error) {
 	prepared, err := rg.PrepareCopy(rg.File.Path, version, r.copyOptions)
 	if err != nil {
@@ -76,7 +82,8 @@ func largestFirst(files []snapshot.File) []snapshot.File {
 	})
 }
 
-// readFooter returns a file whose row groups cannot be loaded. An error is a parquet.FileError.
+// readFooter opens f, parses its footer and closes it. The result describes the file, but its row groups cannot be
+// loaded. An error is a parquet.FileError.
 func (r *inputReader) readFooter(f snapshot.File) (*splice.File, error) {
 	source, _, err := r.openSource(f, 0)
 	if err != nil {

@@ -13,15 +13,16 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// maxInferenceFiles limits the search for values of a variant that is mostly null.
+// maxInferenceFiles is the most files that are sampled to infer how to shred a variant column. It ends the search for
+// values if the column is mostly null.
 const maxInferenceFiles = 8
 
 // errSampleFull ends the decoding of a file early.
 var errSampleFull = errors.New("the sample is full")
 
-// chooseShredding returns, by field ID, the layout that each variant has in the largest file that shreds it.
-// The pages of that file can then be moved. It reads footers only until every variant has a layout.
-// For a top-level variant that no file shreds, it infers a layout.
+// chooseShredding decides how the outputs shred each variant column, and returns the layouts by field ID. It adopts the
+// layout of the largest file that shreds the column, so that the pages of that file can be spliced. For a top-level
+// variant that no file shreds, it infers a layout from a sample of the values.
 func (r *inputReader) chooseShredding(ctx context.Context, files []snapshot.File) (map[int]*shredding.Layout, error) {
 	output, err := r.files.Schema()
 	if err != nil {
@@ -31,6 +32,8 @@ func (r *inputReader) chooseShredding(ctx context.Context, files []snapshot.File
 	unshredded := make(map[int][]snapshot.File)
 	needsLayout := func(c schema.Column) bool { return c.Variant() != nil && c.Type != nil && layouts[c.ID] == nil }
 
+	// Read the footers, largest files first, only until every variant has a layout. Remember the files from which the
+	// others can be sampled.
 	for batch := range slices.Chunk(largestFirst(files), fetchConcurrency) {
 		if !slices.ContainsFunc(output.Columns(), needsLayout) {
 			break
@@ -72,8 +75,8 @@ func (r *inputReader) chooseShredding(ctx context.Context, files []snapshot.File
 	return layouts, nil
 }
 
-// inferShredding returns a layout for the first values of a variant. It skips deleted rows, whose field names
-// would otherwise remain in the outputs.
+// inferShredding chooses how to shred the variant column with the given field ID, from a sample of its first values in
+// files. It skips deleted rows, whose field names would otherwise remain in the outputs.
 func (r *inputReader) inferShredding(ctx context.Context, id int, files []snapshot.File) (*shredding.Layout, error) {
 	reader := r.files.Field(id)
 	output, err := reader.Schema()

@@ -29,7 +29,8 @@ type SkippedFile struct {
 	Err  error
 }
 
-// SkipReasons groups files by the message that describe returns for their errors.
+// SkipReasons summarizes skipped files for a report. describe turns the error of a file into a message, and files with
+// the same message become one planner.Skip.
 func SkipReasons(files []SkippedFile, describe func(error) string) []planner.Skip {
 	var out planner.Skips
 	for _, f := range files {
@@ -53,7 +54,7 @@ func withoutSkipped(files []snapshot.File, skipped []SkippedFile) []snapshot.Fil
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
-	// A dry run reads only footers.
+	// Set up I/O that fetches only footers, and caches the equality delete files.
 	var all []tableio.File
 	var deletes [][]tableio.File // Groups may share them.
 	for _, g := range p.Groups {
@@ -74,6 +75,8 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 		return fmt.Errorf("inspect planned files: %w", err)
 	}
 
+	// Do what a real run does: leave out the unusable files, and drop a group whose other files do not justify a
+	// rewrite.
 	var groups []planner.Group
 	skipped := p.Skipped
 	for i, g := range p.Groups {
@@ -100,9 +103,11 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	return nil
 }
 
-// findUnusable returns the files that cannot be rewritten, judging by their footers and those of their
-// equality deletes. If memory is not nil, it also decodes the files within that, one at a time, and reads their
-// position deletes.
+// findUnusable returns those of files that cannot be rewritten, because they or their delete files are missing, corrupt
+// or unsupported. Any other failure, such as one of the object store, is returned as the error.
+//
+// If memory is nil, it reads only the footers of the files and of their equality deletes. Otherwise it also reads their
+// position deletes, and decodes the files one at a time within that memory. That finds corrupt pages too.
 func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.File, memory *groupMemory) ([]SkippedFile, error) {
 	storage, err := src.Open(ctx)
 	if err != nil {
@@ -134,6 +139,7 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 		}
 	}
 
+	// The problems of the delete files are known by now, so each data file inherits those of its deletes.
 	problems := make([]error, len(files))
 	err = parallel.ForEach(ctx, concurrency, files, func(ctx context.Context, i int, f snapshot.File) error {
 		problems[i] = in.inspect(ctx, f)
@@ -152,7 +158,9 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 	return skipped, err
 }
 
-// affectedBy returns the files that cannot be read because of the data or delete file that err names.
+// affectedBy returns those of files that must be skipped because of err. If err names a missing, corrupt or unsupported
+// data file, that is the file itself. If it names such a delete file, these are all files that the delete file applies
+// to. For any other error, the result is nil.
 func affectedBy(err error, files []snapshot.File) (skipped []SkippedFile) {
 	bad, isNamed := errors.AsType[*parquet.FileError](err)
 	if !isNamed || !datafile.IsUnusable(err) {
@@ -168,7 +176,8 @@ func affectedBy(err error, files []snapshot.File) (skipped []SkippedFile) {
 	return skipped
 }
 
-// newSkippedFile omits the file's own path from the error, so that files with the same problem can be grouped.
+// newSkippedFile returns the SkippedFile for f, which is unusable because of err. It adds advice to the errors that an
+// operator can fix. It omits the file's own path from the error, so that files with the same problem can be grouped.
 func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	if inFile, ok := errors.AsType[*parquet.FileError](err); ok && inFile.Path == f.Data.FilePath() {
 		err = inFile.Err
@@ -186,15 +195,16 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	return SkippedFile{File: f.Data, Err: err}
 }
 
-// inspector finds out whether files can be rewritten.
+// inspector holds the state of findUnusable, which examines the delete files first and then each data file.
 type inspector struct {
 	rows   *datafile.Reader
-	memory *groupMemory
+	memory *groupMemory // limits for decoding; nil to read only footers
 
-	deleteProblems sync.Map // path → error
+	deleteProblems sync.Map // path of an unusable delete file → error
 }
 
-// recordingReader is like writerDeletes, but continues after an unusable file.
+// recordingReader returns a deleteReader that tests whether position delete files and deletion vectors are readable. It
+// reads them as a rewrite does, but records an unusable file in in.deleteProblems instead of failing.
 func (in *inspector) recordingReader() deleteReader {
 	return deleteReader{
 		positions: func(ctx context.Context, storage iceio.IO, path string, _ func(string, int64)) error {
@@ -206,7 +216,8 @@ func (in *inspector) recordingReader() deleteReader {
 	}
 }
 
-// recordDelete records that a delete file is unusable, or returns err if it does not show that.
+// recordDelete handles the outcome err of reading the delete file at path. If err shows that the file is missing,
+// corrupt or unsupported, it records that and returns nil, so that the inspection continues. Otherwise it returns err.
 func (in *inspector) recordDelete(path string, err error) error {
 	if !datafile.IsUnusable(err) {
 		return err
@@ -215,11 +226,14 @@ func (in *inspector) recordDelete(path string, err error) error {
 	return nil
 }
 
+// inDeleteFile returns err with the prefix "delete file" and the file's path, as the reason to skip a data file.
 func inDeleteFile(path string, err error) error {
 	named, _ := errors.AsType[*parquet.FileError](parquet.InFile(path, err))
 	return fmt.Errorf("delete file %w", named)
 }
 
+// inspect returns the error that a rewrite of f would meet, or nil. That is a recorded problem of one of its delete
+// files, or else an error from reading its footer. If in.memory is set, it also decodes all rows.
 func (in *inspector) inspect(ctx context.Context, f snapshot.File) error {
 	for _, d := range f.Applied.Entries() {
 		if problem, found := in.deleteProblems.Load(d.Path()); found {

@@ -13,22 +13,26 @@ import (
 )
 
 const (
-	// minGroupMemory is the least that a group waits for, unless the Rewriter's whole limit is lower.
+	// minGroupMemory is the least live memory that a group reserves before it starts, unless Options.Memory is too low
+	// for that.
 	minGroupMemory = 64 << 20
-	// defaultGroupMemory is a group's budget if the Rewriter has no limit.
+	// defaultGroupMemory is a group's share of memory if Options.Memory sets no limit.
 	defaultGroupMemory = 2 << 30
-	// rowGroupsInMemory counts the row group being assembled, its encoded pages, and the
-	// prefetched input.
+	// rowGroupsInMemory is how many times the size of a row group bin-packing holds at once: the inputs of the row
+	// group being assembled, its encoded pages, and the inputs that are read ahead.
 	rowGroupsInMemory = 3
-	// sortWorkerBytes is what a sort, which fills its share, leaves for the buffers of each worker beyond the second.
+	// sortWorkerBytes is the memory that a sort sets aside for the buffers of each worker beyond the second. A sort
+	// fills all the memory that it gets, so those buffers would otherwise exceed the group's share.
 	sortWorkerBytes = 8 << 20
-	// fetchReserveBytes is room for files that are being fetched.
+	// fetchReserveBytes is the part of a group's memory that is set aside for input files that are being downloaded.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
-	// retryMemoryFactor is how much more memory a group gets after each attempt that had too little.
+	// retryMemoryFactor multiplies the memory of a group whenever it starts again because it had too little.
 	retryMemoryFactor = 4
-	// aheadDivisor limits that room to a part of what the largest row group leaves.
+	// aheadDivisor limits the memory for reading ahead to a sixth of what a group has left after its largest input row
+	// group.
 	aheadDivisor = 6
-	// minWorkBytes is the least for the row group being assembled, and for a sort.
+	// minWorkBytes is the least memory that a large input row group must leave for assembling an output row group, or
+	// for sorting.
 	minWorkBytes = 8 << 20
 	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
 	// and of each of its columns.
@@ -44,21 +48,24 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 	return rowGroupMetadataBytes + chunkMetadataBytes*int64(len(file.Footer.RowGroups[0].Columns))
 }
 
-// groupMemory divides the memory of a group. All sizes are in bytes.
+// groupMemory holds the memory limits for the stages of rewriting one group. reserveGroupMemory computes them, and has
+// an example. All sizes are bytes of live memory, which excludes the garbage collector's headroom. The limits overlap,
+// so they do not add up to total.
 type groupMemory struct {
-	ahead     int64 // files that are opened before their turn
-	fragments int64 // small row groups that wait to be merged, in place of a large one being encoded
+	ahead     int64 // for input files that are opened before their rows are needed
+	fragments int64 // for heldFragments, which take the place of a large row group being encoded
 	input     int64 // the largest input row group that can be loaded
-	output    int64 // the inputs of the row group being assembled
+	output    int64 // for the inputs of the output row group being assembled
 	page      int64 // the largest input page, decompressed; it leaves no room for another large one
-	reader    int64 // all loaded inputs
-	sort      int64 // the sorter; 0 if the group is not sorted
-	total     int64
-	workers   int // see parallelism
+	reader    int64 // for all loaded inputs together
+	sort      int64 // for the sorter; 0 if the group is not sorted
+	total     int64 // what the group has reserved
+	workers   int   // column chunks that are processed concurrently
 }
 
-// reserve waits for the given live memory, or for all of the Rewriter's if that is less, and returns how
-// much it got. The caller must call release.
+// reserve waits until live bytes of Options.Memory are free, plus headroom for the garbage collector, and takes them.
+// If that exceeds the whole limit, it takes the whole limit. got is the live memory that the caller may use, without
+// the headroom. The caller must call release. Without a limit, reserve grants live at once.
 func (r *Rewriter) reserve(ctx context.Context, live int64) (got int64, release func(), err error) {
 	if r.memory == nil {
 		return live, func() {}, nil
@@ -70,7 +77,8 @@ func (r *Rewriter) reserve(ctx context.Context, live int64) (got int64, release 
 	return reserved * planner.LivePercent / 100, func() { r.memory.Release(reserved) }, nil
 }
 
-// largestRowGroup estimates the size of the largest input row group.
+// largestRowGroup estimates the compressed size of the largest row group in the files of g, from the split offsets in
+// their manifest entries.
 func largestRowGroup(g planner.Group) (largest int64) {
 	for _, f := range g.Files {
 		largest = max(largest, planner.LargestRowGroup(f.Data))
@@ -78,13 +86,33 @@ func largestRowGroup(g planner.Group) (largest int64) {
 	return largest + largest/8 // Split offsets do not cover columns that are stored out of place.
 }
 
-// maxGroupMemory returns the live memory of a group that has the Rewriter to itself.
+// maxGroupMemory returns the most live memory that one group can get, which leaves none for other groups. A group that
+// has too little memory is retried with more, up to this amount.
 func (r *Rewriter) maxGroupMemory() int64 {
 	return cmp.Or(r.opts.Memory, retryMemoryFactor*defaultGroupMemory) * planner.LivePercent / 100
 }
 
-// reserveGroupMemory waits for the memory to rewrite g, and for at least the given live bytes. The caller must
-// call release.
+// reserveGroupMemory waits for the memory to rewrite g, and divides it among the stages of the rewrite. least is a
+// minimum in live bytes, which a retry raises, or 0. The caller must call release.
+//
+// For example, four groups run on 8 CPUs with an Options.Memory of 2,000 MiB. Each has a share of 500 MiB, of which 70%
+// or 350 MiB may be live, and four workers. The table has the default settings, and its largest input row group has 32
+// MiB, which largestRowGroup raises to 36. In MiB, the group gets:
+//
+//	         Bin-packing           Sorting
+//	total    3 * 64 + 24 = 216     the whole share = 350
+//	input    (216 - 24) / 3 = 64   36
+//	ahead    24                    24 + 2 * 4 = 32
+//	reader   216 - 64 = 152        36 + 32 = 68
+//	sort     0                     350 - 68 - 2 * 8 = 266
+//	output   (216 - 24) / 3 = 64   266 + 68 = 334
+//
+// Bin-packing reserves three row groups of the table's limit, 64 MiB, and fetchReserveBytes. resourceShare.grow then
+// uses the rest of the share if it is free. A sort reserves the whole share. Its third and fourth worker each need 4
+// MiB of input and 8 MiB of buffers.
+//
+// An input row group of 200 MiB, raised to 225, would make either group wait for 3 * 225 + 24 = 699 MiB. That is about
+// two shares, so fewer groups would run concurrently.
 func (r *Rewriter) reserveGroupMemory(
 	ctx context.Context, tbl *table.Table, g planner.Group, isSorted bool, least int64,
 ) (m groupMemory, release func(), err error) {
@@ -100,14 +128,15 @@ func (r *Rewriter) reserveGroupMemory(
 		return m, nil, err
 	}
 
+	// Divide what was granted, which may be less than was asked for.
 	p := r.parallelismFor(live)
 	m.workers = int(p.workers)
 	m.fragments = live / (2 * rowGroupsInMemory) // Merging makes a second copy.
 	m.total = live
 	m.page = p.workerBytes / column.PageCopies
 
-	// A row group that needs more than its third is loaded alone, and written in parts. A file that is
-	// fetched whole must fit even if its split offsets are wrong.
+	// Make room for the largest input row group first. One that needs more than a third of the memory is loaded alone,
+	// and written in parts. A file that is fetched whole must fit even if its split offsets are wrong.
 	free := max(live-fetchReserveBytes, rowGroupsInMemory*minWorkBytes)
 	m.input = max(min(largest, free-minWorkBytes), fetchCopies*maxWholeFetchBytes)
 
@@ -123,6 +152,7 @@ func (r *Rewriter) reserveGroupMemory(
 		return m, release, nil
 	}
 
+	// In bin-packing, the row group being assembled gets a third, or less if a large input row group needs the room.
 	m.input = max(m.input, free/rowGroupsInMemory)
 	m.output = min(free/rowGroupsInMemory, rest-m.ahead)
 	m.reader = free + fetchReserveBytes - m.output

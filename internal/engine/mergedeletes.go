@@ -26,18 +26,21 @@ import (
 )
 
 const (
-	// maxMergeBytes is how many bytes of delete files are merged in one change.
+	// maxMergeBytes limits the total size of the delete files that one call of RewriteDeletes merges. The first merge
+	// may exceed it.
 	maxMergeBytes = 256 << 20
 	// deleteWriters is the number of delete files of a partition that are written concurrently.
 	deleteWriters = 8
 )
 
-// DeleteRewrite is a change to delete files only. It preserves the set of deleted rows.
+// DeleteRewrite is the uncommitted result of [RewriteDeletes]: a change that removes and merges delete files, and
+// touches no data file. It preserves the set of deleted rows.
 type DeleteRewrite struct {
+	// SnapshotID is the snapshot on which the change can be committed.
 	SnapshotID int64
-	// Unused are delete files that applied to no data file.
+	// Unused are the delete files that are removed because they apply to no data file.
 	Unused []iceberg.DataFile
-	// Merged were replaced by Added.
+	// Merged are the position delete files that are removed, and Added are the new files that replace them.
 	Merged, Added []iceberg.DataFile
 	// Skipped lists the delete files that prevented a merge, because they are missing, corrupt or unsupported.
 	Skipped []SkippedFile
@@ -46,8 +49,8 @@ type DeleteRewrite struct {
 
 	created []string
 
-	version    int // format version of the table
-	snapshot   *snapshot.Snapshot
+	version    int                // format version of the table
+	snapshot   *snapshot.Snapshot // the snapshot of SnapshotID, which Rebase compares with the new one
 	partitions []mergedPartition
 }
 
@@ -61,8 +64,8 @@ func newDeleteRewrite(tbl *table.Table, planned *planner.Plan) DeleteRewrite {
 // Empty reports whether there is nothing to commit.
 func (d DeleteRewrite) Empty() bool { return len(d.Unused)+len(d.Merged) == 0 }
 
-// Changes returns the file changes that commit d. A new file gets the highest data sequence number of
-// the files it replaces. That is safe because position deletes reference only data files that the old
+// Changes returns the files that the commit of d removes and adds. A new file gets the highest data sequence number of
+// the files it replaces. That cannot delete further rows, because the new file references only data files that the old
 // files applied to.
 func (d DeleteRewrite) Changes() manifest.FileChanges {
 	changes := manifest.FileChanges{SnapshotID: d.SnapshotID}
@@ -76,13 +79,15 @@ func (d DeleteRewrite) Changes() manifest.FileChanges {
 	return changes
 }
 
-// RewriteDeletes prepares the removal of delete files that apply to no data file, and executes merges, which
-// must come from the same plan. From format version 3, position deletes become deletion vectors. Repeated
-// records, and those for data files or rows that do not exist, are dropped.
+// RewriteDeletes prepares a commit that tidies up the delete files of the plan's snapshot, which must be the current
+// snapshot of tbl. The commit removes the delete files that apply to no data file. For each element of merges, which
+// must come from the same plan, it also replaces position delete files with merged ones. From format version 3,
+// position deletes become deletion vectors. Repeated records, and those for data files or rows that do not exist, are
+// dropped.
 //
-// The new files are read back and compared with the old files, and a mismatch wraps outcome.ErrIntegrity.
-// On any error or cancellation, the new files are deleted. The table is not changed. The caller must delete
-// the files that are created through files and that it does not commit.
+// The new files are read back and compared with the old files, and a mismatch wraps outcome.ErrIntegrity. On any error
+// or cancellation, the new files are deleted. The table is not changed. The caller must delete the files that are
+// created through files and that it does not commit.
 func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, planned *planner.Plan, merges planner.Merges) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, planned)
 	if snap := tbl.CurrentSnapshot(); snap == nil || snap.SnapshotID != planned.SnapshotID {
@@ -95,11 +100,14 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 		return out, err
 	}
 
+	// Removing a delete file that is still needed would restore rows, so confirm the plan's list independently.
 	unused := unusedDeleteFinder{live: planned.Snapshot, storage: storage}
 	if err := unused.check(ctx, out.Unused); err != nil || len(merges.Partitions) == 0 {
 		return out, err
 	}
 
+	// After the merge, make sure that no path whose records it dropped belongs to a live data file with a corrupt
+	// manifest entry.
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage}
 	err = m.mergeAll(ctx, merges, &out)
 	if err == nil { // The merge dropped records for unknown paths.
@@ -113,14 +121,17 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	return out, nil
 }
 
-// deleteMerger rewrites the delete files of partitions.
+// deleteMerger merges the position delete files of a partition into new delete files. Rebases and conversions use only
+// its write method, which needs no plan.
 type deleteMerger struct {
 	tbl     *table.Table
 	plan    *planner.Plan
 	storage iceio.WriteFileIO
 }
 
-// mergeAll merges partitions until it reaches maxMergeBytes.
+// mergeAll executes merges and records them in out. It stops before the delete files exceed maxMergeBytes, but does at
+// least one merge, and counts the rest in out.Remaining. A merge with an unusable delete file is reported in
+// out.Skipped, and the others continue.
 func (m *deleteMerger) mergeAll(ctx context.Context, merges planner.Merges, out *DeleteRewrite) error {
 	var bytes int64
 	for i, s := range merges.Partitions {
@@ -156,7 +167,8 @@ func (m *deleteMerger) mergeAll(ctx context.Context, merges planner.Merges, out 
 	return nil
 }
 
-// findUnusableDelete returns the delete file of s that err shows to be unusable, or nil.
+// findUnusableDelete returns the delete file of s that is missing, corrupt or unsupported according to err, the error
+// of merging s. It returns nil if err is nil or has another cause.
 func findUnusableDelete(s *planner.PartitionDeletes, err error) iceberg.DataFile {
 	if bad, isNamed := errors.AsType[*parquet.FileError](err); isNamed && datafile.IsUnusable(err) {
 		if i := slices.IndexFunc(s.Deletes, func(d *snapshot.Entry) bool { return d.Path() == bad.Path }); i >= 0 {
@@ -166,13 +178,14 @@ func findUnusableDelete(s *planner.PartitionDeletes, err error) iceberg.DataFile
 	return nil
 }
 
-// omitMergedFromUnused keeps an unused file that is removed as part of a merge from being listed twice.
+// omitMergedFromUnused removes the files in d.Merged from d.Unused, so that the commit does not remove a file twice.
 func (d *DeleteRewrite) omitMergedFromUnused() {
 	merged := newFileSet(d.Merged)
 	d.Unused = slices.DeleteFunc(slices.Clone(d.Unused), func(df iceberg.DataFile) bool { return merged[df] })
 }
 
-// mergePartition writes and verifies the new delete files of a partition.
+// mergePartition merges the delete files of s, verifies the result, and returns the new delete files. There are none if
+// the old files delete no live row.
 func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionDeletes) ([]iceberg.DataFile, error) {
 	rows, err := m.readPositions(ctx, s)
 	if err != nil {
@@ -185,7 +198,7 @@ func (m *deleteMerger) mergePartition(ctx context.Context, s *planner.PartitionD
 	return added, m.verify(ctx, s, added)
 }
 
-// replace records the merge of one partition.
+// replace records in d that the new delete files added replace the delete files of s.
 func (d *DeleteRewrite) replace(s *planner.PartitionDeletes, added []iceberg.DataFile) {
 	d.partitions = append(d.partitions, mergedPartition{s, added})
 
@@ -201,8 +214,9 @@ func newestSequence(entries []*snapshot.Entry) (newest int64) {
 	return newest
 }
 
-// files returns the data files of s with those position deletes of s that apply to them. It omits files that
-// have a deletion vector, which supersedes position deletes.
+// files returns the data files of s in the form that readDeletedRows takes. The position deletes of each file are
+// limited to those that s merges. Files that have a deletion vector are omitted, because the vector supersedes position
+// deletes.
 func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]snapshot.File, error) {
 	merged := newFileSet(snapshot.Files(s.Deletes))
 	var out []snapshot.File
@@ -219,7 +233,8 @@ func (m *deleteMerger) files(s *planner.PartitionDeletes) ([]snapshot.File, erro
 	return out, nil
 }
 
-// readPositions returns a partition's deleted rows, ignoring rows and files that do not exist.
+// readPositions returns the rows that the delete files of s remove, by data file path. It ignores records for rows and
+// data files that do not exist.
 func (m *deleteMerger) readPositions(ctx context.Context, s *planner.PartitionDeletes) (deletefile.Positions, error) {
 	files, err := m.files(s)
 	if err != nil {
@@ -239,7 +254,8 @@ func (m *deleteMerger) readPositions(ctx context.Context, s *planner.PartitionDe
 	return out, nil
 }
 
-// verify reads a partition's old and new deletes and checks that they delete the same rows.
+// verify checks that the new delete files added remove exactly the rows that the delete files of s do, and have no
+// further records. It uses another reader than the merge did. After a mismatch, the error wraps outcome.ErrIntegrity.
 func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, added []iceberg.DataFile) error {
 	files, err := m.files(s)
 	if err != nil {
@@ -274,7 +290,9 @@ func (m *deleteMerger) verify(ctx context.Context, s *planner.PartitionDeletes, 
 	return nil
 }
 
-// write writes the rows in the files that the format version and the table's properties call for.
+// write writes delete files for rows, whose data files belong to the partition of s, and returns them. From format
+// version 3, each data file gets a deletion vector. Before that, each gets its own position delete file if s.FileScoped
+// or the table's delete granularity asks for it, and otherwise they share one.
 func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, rows deletefile.Positions) ([]iceberg.DataFile, error) {
 	paths := slices.Sorted(maps.Keys(rows))
 	switch {
@@ -299,7 +317,7 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 	})
 }
 
-// newPath returns a unique path in the table's data directory.
+// newPath returns a unique path in the table's data directory that ends with name.
 func (m *deleteMerger) newPath(name string) string {
 	return property.DataLocation(m.tbl.Metadata(), uuid.NewString()+name)
 }

@@ -13,17 +13,18 @@ import (
 	"compactor/internal/planner"
 )
 
-// mergedPartition is a finished merge.
+// mergedPartition is a finished merge of delete files: the new files added replace the delete files of source.
 type mergedPartition struct {
 	source *planner.PartitionDeletes
 	added  []iceberg.DataFile
 }
 
-// Rebase returns d for head, a plan of the current snapshot of tbl. It merges nothing again.
+// Rebase returns a version of d that can be committed on head, a plan of the current snapshot of tbl. It reuses the
+// files that d has written, and merges nothing again. The unused delete files are those of head.
 //
-// New data files, equality deletes and position delete files do not affect a merge. If the merged deletes
-// or their data files have changed, it is dropped, and counts as Remaining.
-// The caller must delete the files that are no longer in Added.
+// New data files, equality deletes and position delete files do not affect a merge. If another writer has changed the
+// merged delete files or their data files, that merge is dropped, and counts as Remaining. The caller must delete the
+// files that are no longer in Added.
 func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, head)
 	if head.Snapshot == nil {
@@ -37,6 +38,7 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 		return out, err
 	}
 
+	// Keep a merge only if repeating it in the new snapshot would give the same result.
 	var sources []*planner.PartitionDeletes
 	for _, p := range d.partitions {
 		sources = append(sources, p.source)
@@ -52,15 +54,17 @@ func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *plann
 	return out, nil
 }
 
-// mergeInput is the state of a delete file or data file that the result of a merge depends on.
+// mergeInput describes a delete file or a data file by the attributes that affect the result of merging position
+// deletes.
 type mergeInput struct {
 	path      string
 	sequence  int64
-	hasVector bool
+	hasVector bool // the data file has a deletion vector
 }
 
-// mergeInputs returns the deletes of s and the data files that they can apply to. The data files matter
-// because a merge drops the records of files that are not live or that have a deletion vector.
+// mergeInputs returns everything in the snapshot live that determines the result of the merge s: its delete files, and
+// the data files that they can apply to. A merge is still valid in a later snapshot that gives the same set. The data
+// files matter because a merge drops the records of files that are not live or that have a deletion vector.
 func mergeInputs(live *snapshot.Snapshot, s *planner.PartitionDeletes) map[mergeInput]bool {
 	inputs := make(map[mergeInput]bool)
 	newest := newestSequence(s.Deletes)

@@ -13,16 +13,18 @@ import (
 	"compactor/internal/scalar"
 )
 
-// metricsCheck compares the manifest entries of a group's outputs with those of the inputs that kept all their
-// rows. It is safe for concurrent use.
+// metricsCheck looks for changed values in a rewritten group without reading any data. It compares the bounds and null
+// counts in the manifest entries of the outputs with those of the inputs that have no deleted rows. It is safe for
+// concurrent use.
 type metricsCheck struct {
 	mu           sync.Mutex
 	columns      []columnMetrics
-	inputs       int // that were compared
-	isSuspicious bool
+	inputs       int  // number of inputs that were compared
+	isSuspicious bool // the bounds of an input reach beyond those of the outputs
 }
 
-// columnMetrics holds what the outputs record about a top-level column, and what the inputs have matched.
+// columnMetrics holds the combined bounds and null count of a top-level column in a group's outputs, with which
+// metricsCheck compares each input.
 type columnMetrics struct {
 	iceberg.NestedField
 
@@ -31,8 +33,12 @@ type columnMetrics struct {
 	hasNulls     bool  // every file has a null count
 }
 
-// findSuspicious reports, for each result, whether its manifest entries contradict those of its inputs without
-// deleted rows. That is no proof: an input's bounds may be wider than necessary, and its counts wrong.
+// findSuspicious reports, for each result, whether the column metrics of its outputs contradict those of its inputs.
+// They do if the bounds of an input without deleted rows reach beyond those of the outputs, or if no row was deleted
+// and the null counts differ.
+//
+// That is no proof of an error, because an input's bounds may be wider than necessary, and its counts wrong. The caller
+// therefore verifies the values of such a group.
 func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan, results []Result) ([]bool, error) {
 	var inputs []*snapshot.Entry
 	checks := make([]*metricsCheck, len(results))
@@ -62,6 +68,8 @@ func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan
 	return suspicious, err
 }
 
+// newMetricsCheck combines the bounds and null counts of outputs for each primitive column in fields. A column gets no
+// bounds if any output has values in it but no exact bounds.
 func newMetricsCheck(fields []iceberg.NestedField, outputs []iceberg.DataFile) *metricsCheck {
 	c := &metricsCheck{}
 	for _, f := range fields {
@@ -95,7 +103,8 @@ func newMetricsCheck(fields []iceberg.NestedField, outputs []iceberg.DataFile) *
 	return c
 }
 
-// exactBound returns a normalized bound of a type that writers neither truncate nor disagree on, or nil.
+// exactBound decodes a manifest bound of type t for scalar.Compare. It returns nil if the bound is missing, or if
+// writers may truncate or disagree on the bounds of that type, as for strings and floats.
 func exactBound(t iceberg.Type, bound []byte) any {
 	switch t.(type) {
 	case iceberg.Int32Type, iceberg.Int64Type, iceberg.DecimalType, iceberg.DateType, iceberg.TimeType,
@@ -120,6 +129,8 @@ func (m *columnMetrics) widen(low, high any) (changed bool) {
 	return changed
 }
 
+// addInput compares an input that has no deleted rows with the outputs. All of its values must be in the outputs, so
+// the group is suspicious if its bounds reach beyond theirs. Its null counts are subtracted for hasOtherNulls.
 func (c *metricsCheck) addInput(df iceberg.DataFile) {
 	lower := df.LowerBoundValues()
 	upper := df.UpperBoundValues()
@@ -138,6 +149,8 @@ func (c *metricsCheck) addInput(df iceberg.DataFile) {
 	}
 }
 
+// hasOtherNulls reports whether any column has a different number of nulls in the outputs than in the inputs. The
+// result is meaningful only once every input of the group has been added.
 func (c *metricsCheck) hasOtherNulls() bool {
 	return slices.ContainsFunc(c.columns, func(m columnMetrics) bool { return m.hasNulls && m.nulls != 0 })
 }

@@ -24,15 +24,19 @@ import (
 // repeats dictionaries, Bloom filters and metadata, and splitting does not help when these fill it.
 const maxSplitGrowthPercent = 25
 
-// rows are consecutive rows that can become a row group.
+// rows is a sequence of consecutive rows from which an output row group can be built: loaded input row groups, sorted
+// rows, or small row groups that are already encoded.
 type rows interface {
+	// build encodes the rows as one row group in memory. If the error wraps column.ErrExpanded, their dictionaries do
+	// not fit in one row group, and the rows must be split.
 	build(ctx context.Context, b *splice.Builder) (*splice.Built, error)
-	// split divides the rows into two or more parts, or returns nil for a single row.
+	// split divides the rows into two or more consecutive parts, or returns nil if they cannot be divided.
 	split() []rows
 }
 
-// outputWriter distributes row groups over the files of a group. It builds a row group before it chooses
-// the file, so the limits on a file's size do not depend on estimates.
+// outputWriter writes the output files of a group, and decides which row groups go into which file. It encodes a row
+// group in memory before it chooses the file, so the limits on a file's size do not depend on estimates. It is not safe
+// for concurrent use; outputQueue orders the calls.
 type outputWriter struct {
 	tbl     *table.Table
 	storage iceio.WriteFileIO
@@ -40,7 +44,7 @@ type outputWriter struct {
 	sizer   *sizer
 	limits  rowGroupLimits
 	growth  growthLimit
-	held    heldFragments   // precede all further rows
+	held    heldFragments   // small row groups to write before any further rows
 	suffix  string          // of file names
 	next    datafile.Output // describes the open or the next file
 
@@ -49,7 +53,7 @@ type outputWriter struct {
 	file   iceio.FileWriter // nil if no file is open
 	writer *splice.Writer
 
-	files []iceberg.DataFile
+	files []iceberg.DataFile // the closed files
 	pages column.Counts
 }
 
@@ -63,8 +67,10 @@ func newOutputWriter(tbl *table.Table, g planner.Group, storage iceio.WriteFileI
 	}
 }
 
-// setPartition closes the open file unless it has the given values in its non-void partition fields.
-// rowsEnd is as in sizer.
+// setPartition selects the partition of the rows that follow, for a group that moves to a new partition spec. If the
+// partition changes, it first writes the buffered rows and closes the open file. values has an element for each
+// partition field that is not void. rowsEnd is the number of the group's rows that will have been written when the
+// partition ends.
 func (w *outputWriter) setPartition(ctx context.Context, values []any, rowsEnd int64) error {
 	w.sizer.rowsEnd = rowsEnd
 	next := make(map[int]any)
@@ -95,12 +101,14 @@ func (w *outputWriter) size() int64 {
 	return w.writer.Size()
 }
 
-// position returns how far the writer has come.
+// position returns a copy of the writer's progress, from which outputQueue forecasts where the open file will end.
 func (w *outputWriter) position() outputPosition {
 	return outputPosition{sizer: *w.sizer, size: w.size(), unwritten: w.held.rows}
 }
 
-// closeIfFull closes the open file if it is large enough and the next rows belong in a new one.
+// closeIfFull closes the open file if it has the minimum file size and is about as large as the group's files should
+// be. next is the number of rows that the caller is about to write. The file counts as full if most of them belong in a
+// new file.
 func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 	if w.size() >= w.sizer.target.Min && w.position().isNearlyFull(next) {
 		if err := w.writeHeld(ctx); err != nil || w.size() < w.sizer.target.Min { // The rows may start a new file.
@@ -111,13 +119,15 @@ func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 	return nil
 }
 
-// write writes rows as one row group if possible. isCutShort means that only memory or an estimate kept more rows
-// out of it, so that it may be merged with the next.
+// write encodes r and adds it to the outputs, as one row group if possible. isCutShort means that r ends only because
+// of a memory limit or a size estimate, and not because the file or the input ends. If such a row group turns out
+// small, it is buffered and merged with the next.
 func (w *outputWriter) write(ctx context.Context, r rows, isCutShort bool) error {
 	return w.writeInTurn(ctx, w.builder, r, isCutShort, func() error { return nil })
 }
 
-// writeInTurn is like write, but builds the row group with b, and does not use w until awaitTurn has succeeded.
+// writeInTurn is write for concurrent callers. It encodes r with the caller's own builder b, and then calls awaitTurn,
+// which must block until all earlier rows have been written. It does not use w before awaitTurn has succeeded.
 func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r rows, isCutShort bool, awaitTurn func() error) error {
 	built, err := r.build(ctx, b)
 	isExpanded := errors.Is(err, column.ErrExpanded)
@@ -128,6 +138,7 @@ func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r row
 		return err
 	}
 
+	// The dictionaries of these rows do not fit in one row group, so write several.
 	if isExpanded {
 		for _, part := range r.split() {
 			if err := w.write(ctx, part, false); err != nil {
@@ -137,6 +148,7 @@ func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r row
 		return nil
 	}
 
+	// Buffered row groups precede these rows. To keep the order, write them first unless the new row group joins them.
 	isSmall := w.held.accepts(built)
 	if !isSmall || !w.held.fits(built) {
 		if err := w.writeHeld(ctx); err != nil {
@@ -155,7 +167,8 @@ func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r row
 	}
 }
 
-// writeHeld writes the held fragments, if there are any.
+// writeHeld merges the small row groups that are buffered in w.held, and writes them. It does nothing if there are
+// none.
 func (w *outputWriter) writeHeld(ctx context.Context) error {
 	if w.held.rows == 0 {
 		return nil
@@ -163,17 +176,21 @@ func (w *outputWriter) writeHeld(ctx context.Context) error {
 	return w.write(ctx, w.held.take(), false)
 }
 
-// place appends a row group to the open file or to a new one. It splits a row group that exceeds the table's size
-// for row groups, or that would put either file outside the target range.
+// place appends built, the row group that was encoded from r, to the open file or to a new one. It splits a row group
+// that is far above the table's size for row groups, or that would put either file outside the range of acceptable file
+// sizes.
 func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) error {
 	target := w.sizer.target
 	fits := func() bool { return max(w.size(), w.builder.EmptyFileSize())+built.Size <= target.Max }
+
+	// Prefer to keep the row group whole and start a new file, if the open file is large enough to end here.
 	if !fits() && w.size() >= target.Min {
 		if err := w.close(ctx); err != nil {
 			return err
 		}
 	}
 
+	// Otherwise try parts, which can fill up the open file.
 	if !fits() || w.limits.isOversized(built.PageBytes) {
 		parts, err := w.buildParts(ctx, r.split(), built.Size)
 		if err != nil {
@@ -184,6 +201,7 @@ func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) e
 		}
 	}
 
+	// Splitting does not help, so keep the row group whole, even if that closes a file below the minimum size.
 	if !fits() {
 		if err := w.close(ctx); err != nil {
 			return err
@@ -195,13 +213,14 @@ func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) e
 	return w.append(built.Rows, built.Size, func() error { return w.writer.Write(ctx, built) })
 }
 
-// builtPart is a part of a row group that was split.
+// builtPart is an encoded part of a row group that was too large, with the rows from which it can be split further.
 type builtPart struct {
 	rows  rows
 	built *splice.Built
 }
 
-// buildParts builds the parts of a row group of the given size. It returns nil if they are much larger than that.
+// buildParts encodes each of parts, into which a row group of whole bytes was split. It returns nil if splitting does
+// not pay, because the parts together would be much larger than the whole. The caller then keeps the row group whole.
 func (w *outputWriter) buildParts(ctx context.Context, parts []rows, whole int64) (out []builtPart, _ error) {
 	var size int64
 	for _, part := range parts {
@@ -232,7 +251,8 @@ func (w *outputWriter) placeParts(ctx context.Context, parts []builtPart) error 
 	return nil
 }
 
-// copyRowGroup appends a row group by server-side copy.
+// copyRowGroup appends rg to the outputs by server-side copy. A copied row group cannot be split, so it starts a new
+// file if it would overfill the open one.
 func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) error {
 	if err := w.writeHeld(ctx); err != nil {
 		return err
@@ -245,7 +265,8 @@ func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) err
 	return w.append(rg.Rows(), rg.Bytes(), func() error { return w.writer.CopyRowGroup(rg) })
 }
 
-// append opens a file if necessary, and calls write to add a row group to it.
+// append opens a file if necessary, and calls write to add a row group to it. rows and size describe that row group,
+// for the size estimates and the progress report.
 func (w *outputWriter) append(rows, size int64, write func() error) (err error) {
 	if w.file == nil {
 		if w.next.Path, err = w.nextPath(); err != nil {
@@ -320,7 +341,8 @@ func (w *outputWriter) abort() {
 	}
 }
 
-// outputPartition returns the partition of g's inputs, or nil if the partition spec has changed.
+// outputPartition returns the partition values of g's outputs, which are those of its inputs. It returns nil if g moves
+// to another partition spec, where the rows determine the partition.
 func outputPartition(tbl *table.Table, g planner.Group) map[int]any {
 	if spec := tbl.Spec(); g.SpecID != spec.ID() {
 		return nil
@@ -328,8 +350,9 @@ func outputPartition(tbl *table.Table, g planner.Group) map[int]any {
 	return g.Files[0].Data.Partition()
 }
 
-// tallyOutputs sets the output totals. It checks that the outputs are in the right partition, hold
-// as many rows as were read, and include every created file.
+// tallyOutputs sets RowsOut, BytesOut and RowsDeleted from res.Outputs, and checks the writer's bookkeeping. The
+// outputs must be in the partition of the inputs, unless the group moves to a new partition spec. They must hold read
+// rows, which is the number that was passed to the writer. They must also include every path in created.
 func (res *Result) tallyOutputs(tbl *table.Table, created []string, read int64) error {
 	spec := tbl.Spec()
 	want := partition.Key(spec, outputPartition(tbl, res.Group))

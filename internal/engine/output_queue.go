@@ -9,46 +9,51 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// outputQueue builds several row groups at once, and passes them to an outputWriter in order. One goroutine calls its
-// methods, and may use the writer only through them.
+// outputQueue encodes several output row groups at once, and passes them to an outputWriter in order. One goroutine
+// calls its methods, and may use the writer only through them.
 //
-// That goroutine divides the rows before their size is known, so it relies on a forecast. The forecast takes in the
-// result of a task only when the queue is full, which makes it independent of timing. It never extends past the end of a file.
+// That goroutine must decide where row groups and files end before the queued row groups are encoded. It therefore
+// relies on a forecast of the writer's position. The forecast is corrected only when the goroutine has to wait for a
+// task, as when the queue is full, and not whenever a task happens to finish. That makes the outputs independent of
+// timing. The forecast never extends past the end of a file.
 type outputQueue struct {
 	output     *outputWriter
 	share      *resourceShare
 	work       *errgroup.Group // runs the tasks; its context is the one that the methods receive
 	newBuilder func() *splice.Builder
-	// measuresFirst builds the first row group alone, because the inputs predict its size too poorly.
+	// measuresFirst makes the queue wait for the first row group before it starts another, because the size of the
+	// inputs predicts that of the outputs too poorly.
 	measuresFirst bool
 
-	forecast outputPosition // after all tasks
-	tasks    []*outputTask
-	idle     []*splice.Builder
+	forecast outputPosition    // where the writer is expected to be after all tasks
+	tasks    []*outputTask     // not yet taken into the forecast, oldest first
+	idle     []*splice.Builder // builders that no task uses
 
 	// Totals of the tasks.
 	rowGroups, rows, bytes int64
 }
 
-// outputTask is a use of the writer that follows all earlier ones.
+// outputTask is an operation in an outputQueue, such as writing a row group or closing a file. Tasks run concurrently,
+// but each uses the writer only after the previous task has finished.
 type outputTask struct {
 	builder     *splice.Builder // nil if the task has no row group
 	rows, bytes int64
 
 	done     chan struct{}  // closed if the task succeeds
-	position outputPosition // of the writer by then
+	position outputPosition // of the writer after the task; valid once done is closed
 }
 
-// queuedRows are the rows of an output row group.
+// queuedRows is a request to an outputQueue to write one output row group.
 type queuedRows struct {
 	rows       rows
-	count      int64
+	count      int64  // number of rows
 	bytes      int64  // memory for building them; 0 if the caller accounts for it
 	isCutShort bool   // see outputWriter.write
 	release    func() // called once the rows are no longer needed, even after an error
 }
 
-// write starts to build and write a row group. It returns once there is room for another one like it.
+// write starts to encode and write a row group in the background. It blocks until the queue has a worker and memory for
+// that row group, and again until there is room for another one of the same size.
 func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 	q.share.grow()
 	isFull := func() bool { // One row group can be written while each worker builds another.
@@ -74,7 +79,9 @@ func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 	return q.collectWhile(ctx, isFull)
 }
 
-// closeIfFull queues outputWriter.closeIfFull. If that is expected to end the file, it waits for the outcome.
+// closeIfFull closes the open file after the queued tasks, if the file is full by then. next is the number of rows that
+// the caller is about to write. If the forecast says that the file is full, closeIfFull waits for the outcome, so that
+// the next file is planned from actual sizes.
 func (q *outputQueue) closeIfFull(ctx context.Context, next int64) error {
 	if err := q.then(ctx, func() error { return q.output.closeIfFull(ctx, next) }); err != nil {
 		return err
@@ -82,7 +89,8 @@ func (q *outputQueue) closeIfFull(ctx context.Context, next int64) error {
 	return q.collectWhile(ctx, func() bool { return q.forecast.isNearlyFull(next) })
 }
 
-// then calls use, which may use the writer, after the queued tasks. It does not wait for them.
+// then arranges for use to be called after the queued tasks, with exclusive access to the writer. It does not wait for
+// queued row groups. If there are none, it calls use before it returns.
 func (q *outputQueue) then(ctx context.Context, use func() error) error {
 	if q.rowGroups == 0 {
 		return q.drain(ctx, use)
@@ -96,7 +104,7 @@ func (q *outputQueue) then(ctx context.Context, use func() error) error {
 	return nil
 }
 
-// drain waits for all tasks and then calls use, which may use the writer.
+// drain waits for all tasks, and then calls use with exclusive access to the writer. Afterward, the forecast is exact.
 func (q *outputQueue) drain(ctx context.Context, use func() error) error {
 	if err := q.collectWhile(ctx, func() bool { return true }); err != nil {
 		return err
@@ -106,7 +114,8 @@ func (q *outputQueue) drain(ctx context.Context, use func() error) error {
 	return err
 }
 
-// start runs a task in the background. do must call awaitTurn before it uses the writer or succeeds.
+// start adds task to the queue, and runs do in the background. do must call awaitTurn, which waits for the previous
+// task, before it uses the writer or returns nil.
 func (q *outputQueue) start(ctx context.Context, task *outputTask, do func(awaitTurn func() error) error) {
 	awaitTurn := func() error { return nil }
 	if n := len(q.tasks); n > 0 {
@@ -131,7 +140,8 @@ func (q *outputQueue) start(ctx context.Context, task *outputTask, do func(await
 	})
 }
 
-// collectWhile waits for the oldest task and corrects the forecast, as long as there is a task and mustWait is true.
+// collectWhile removes tasks from the queue, oldest first, until mustWait returns false or the queue is empty. It waits
+// for each task to finish, and corrects the forecast with the writer's actual position after that task.
 func (q *outputQueue) collectWhile(ctx context.Context, mustWait func() bool) error {
 	for len(q.tasks) > 0 && mustWait() {
 		task := q.tasks[0]

@@ -16,13 +16,15 @@ import (
 	"compactor/internal/store/tableio"
 )
 
+// rowNumberBytes is the size of a row number in a permutationFile.
 const rowNumberBytes = 4
 
-// permutationFile is a temporary file with a section for each sorted group of a round. A file per
-// group would exhaust the file descriptors.
+// permutationFile is a temporary file that records how sorting has moved the rows of a round's groups, so that
+// concurrent deletes can be rebased onto the outputs. Each sorted group has a section. A file per group would exhaust
+// the file descriptors.
 type permutationFile struct {
 	open func() (rowsort.File, error)
-	size atomic.Int64
+	size atomic.Int64 // bytes that sections have reserved
 }
 
 // newPermutationFile returns a file that is created on first use and deleted when files is closed.
@@ -36,16 +38,18 @@ func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 	})}
 }
 
-// permutation records how sorting moved a group's rows. For each output row, its section holds the
-// input row number as a uint32.
+// permutation records how sorting moved a group's rows, so that a rebase can find an input row in the outputs. For each
+// output row in order, its section of the permutationFile holds the input row number as a uint32. Input rows are
+// numbered from 0 across all inputs, not counting deleted rows. Result.outputPositions has an example.
 type permutation struct {
 	section *io.SectionReader
 	buffer  *bufio.Writer
-	rows    int64 // that were recorded; they exceed the section if the manifests understate them
+	rows    int64 // rows recorded so far; they exceed the section if the manifests understate them
 }
 
-// newPermutation reserves a section for up to the given number of rows. It returns nil if f is nil, the
-// file cannot be created or rows overflows a uint32. Position deletes then cannot be rebased.
+// newPermutation reserves a section of f in which to record the sort of up to the given number of rows. It returns nil
+// if f is nil, the file cannot be created or rows overflows a uint32. The rewrite then works as usual, but position
+// deletes cannot be rebased onto its outputs.
 func (f *permutationFile) newPermutation(rows int64) *permutation {
 	if f == nil || rows < 0 || rows > math.MaxUint32 {
 		return nil
@@ -78,9 +82,11 @@ func (p *permutation) record(numbers []int64) {
 	}
 }
 
+// overflows reports whether more rows were recorded than p's section can hold.
 func (p *permutation) overflows() bool { return p.rows*rowNumberBytes > p.section.Size() }
 
-// finish flushes p and returns it, or nil if any write failed.
+// finish ends the recording, and returns p ready for outputRows. It returns nil if p is nil or incomplete, because a
+// write failed or the section was too small.
 func (p *permutation) finish() *permutation {
 	if p == nil || p.overflows() || p.buffer.Flush() != nil {
 		return nil
@@ -89,7 +95,8 @@ func (p *permutation) finish() *permutation {
 	return p
 }
 
-// outputRows maps input row numbers to output row numbers, which it returns in ascending order.
+// outputRows returns the output row numbers to which the sort moved the given input rows. The result is in ascending
+// order, and not in the order of numbers. If an input row is not found, the error wraps outcome.ErrIntegrity.
 func (p *permutation) outputRows(numbers []int64) ([]int64, error) {
 	wanted := deletefile.NewBitmap(p.rows)
 	for _, n := range numbers {

@@ -14,9 +14,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// Cached inputs and background uploads use about half of the headroom that groups leave for the
-// garbage collector (see planner.LivePercent). They reserve nothing, so they cannot block a group that
-// needs the whole budget.
+// The cache of inputs gets an eighth of a call's memory, and background uploads get a thirty-second. Together they use
+// about half of the headroom that groups leave for the garbage collector (see planner.LivePercent). They reserve
+// nothing, so they cannot block a group that needs the whole budget.
 const (
 	cacheMemoryDivisor  = 8
 	uploadMemoryDivisor = 32
@@ -24,15 +24,18 @@ const (
 	singlePassCacheBytes = 32 << 20
 )
 
-// memoryFor returns the part of the budget that belongs to a call with the given number of groups.
+// memoryFor returns the part of Options.Memory that a call with the given number of groups can count on: an equal share
+// for each group that runs concurrently. The cache and the uploads of the call are sized by it.
 func (r *Rewriter) memoryFor(groups int) int64 {
 	return cmp.Or(r.opts.Memory, defaultGroupMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
 }
 
-// rereads reports whether Check reads the data files of g, for their keys or for all values.
+// rereads reports whether Check is certain to read the data files of g again, to match equality deletes or to verify
+// all values. Those files are worth keeping in the cache after the rewrite.
 func (r *Rewriter) rereads(g planner.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
 
-// newRewriteCache returns a cache for the inputs of groups.
+// newRewriteCache returns a cache that downloads the delete files and small data files of groups ahead of their use, in
+// the order in which a rewrite reads them. The caller must stop it.
 func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []planner.Group) *tableio.Cache {
 	var sequences [][]tableio.File
 	for _, g := range groups {
@@ -52,8 +55,9 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 	return tableio.NewCache(ctx, tbl.FS, sequences, o)
 }
 
-// newCheckCache returns a cache for the files that are read to check results. It takes over the
-// inputs that Rewrite has cached. Outputs always come from the object store.
+// newCheckCache returns a cache that reads ahead the files that are needed to check results. If verify is set, those
+// include all inputs and outputs. It takes over the inputs that Rewrite has cached. Outputs always come from the object
+// store, so that the check sees what was stored. The caller must stop the cache.
 func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results []Result, verify bool) *tableio.Cache {
 	o := tableio.CacheOptions{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
 	var sequences [][]tableio.File
@@ -90,7 +94,8 @@ func equalityDeleteFiles(g planner.Group) []tableio.File {
 	return entryFiles(snapshot.EqualityDeletes(g.Files))
 }
 
-// positionDeleteFiles returns the files that readDeletedRows reads, in the same order.
+// positionDeleteFiles returns the deletion vectors and then the position delete files of g, which is the order in which
+// readDeletedRows reads them.
 func positionDeleteFiles(g planner.Group) (files []tableio.File) {
 	for _, f := range g.Files {
 		if v := f.Applied.Vector; v != nil {

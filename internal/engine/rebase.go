@@ -22,19 +22,20 @@ import (
 // The group must be planned again. It is wrapped by [Result.Err].
 var ErrChanged = errors.New("another writer changed the input files concurrently")
 
-// Rebase moves finished results to a newer snapshot, so that a concurrent commit does not waste the
-// work. checked is the result of Check, and head is a plan of the newer snapshot.
+// Rebase adapts finished results to a newer snapshot, so that a concurrent commit does not waste the work. checked is
+// the result of Check, and head is a plan of the newer snapshot, which is the current snapshot of tbl. Rebase updates
+// results in place, and returns the CheckResult with which they can be committed on that snapshot.
 //
 //   - New data files do not affect the results.
-//   - New equality deletes apply to the outputs as they did to the inputs, because the outputs keep
-//     the data sequence number of the snapshot that was read. The exception is a dropped key column.
-//   - New position deletes and deletion vectors are translated to output positions. Rebase writes
-//     them, reads them back, and stores them in Result.Deletes, replacing any from an earlier call.
-//   - If an input was removed, a delete was undone, or the output position of a row is unknown, the
-//     result's Err wraps ErrChanged. The caller must remove that result's outputs.
+//   - New equality deletes apply to the outputs as they did to the inputs, because the outputs keep the data sequence
+//     number of the snapshot that was read. The exception is a dropped key column.
+//   - New position deletes and deletion vectors are translated to output positions. Rebase writes them, reads them
+//     back, and stores them in Result.Deletes, replacing any from an earlier call.
+//   - If an input was removed, a delete was undone, or the output position of a row is unknown, the result's Err wraps
+//     ErrChanged. The caller must remove that result's outputs.
 //
-// With Options.Verify, groups that get new deletes are verified again. The call can be retried
-// unless the error wraps ErrIntegrity.
+// With Options.Verify, groups that get new deletes are verified again. The call can be retried unless the error wraps
+// outcome.ErrIntegrity.
 //
 //nolint:revive // Each of the six parameters is a separate input.
 func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked CheckResult, results []Result) (CheckResult, error) {
@@ -44,6 +45,8 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.
 		return rebased, err
 	}
 
+	// Rebase each group on its own. The inputs of a group that cannot be rebased stay in the table, so they do not
+	// count as rewritten and keep their delete files.
 	unused := unusedDeleteFinder{live: head.Snapshot, rewritten: make(map[string]bool), storage: storage, outputSequence: rebased.SequenceNumber}
 	rb := rebaser{head: head, sequence: rebased.SequenceNumber, tbl: tbl, schema: tbl.Schema(), storage: storage}
 	for i := range results {
@@ -74,20 +77,23 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.
 	return rebased, err
 }
 
-// rebaser rebases a single result.
+// rebaser holds what is needed to adapt results to a newer snapshot, one result at a time.
 type rebaser struct {
 	tbl      *table.Table
 	schema   *iceberg.Schema // of tbl, which copies it on every access
 	storage  iceio.WriteFileIO
-	head     *planner.Plan
-	sequence int64 // data sequence number of the outputs
+	head     *planner.Plan // plan of the newer snapshot
+	sequence int64         // data sequence number of the outputs
 }
 
+// changedErrorf returns an error that wraps ErrChanged, with the formatted reason.
 func changedErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrChanged, fmt.Sprintf(format, args...))
 }
 
-// rebase validates res against the new snapshot and updates res.Deletes.
+// rebase checks that the outputs of res can still replace its inputs in the new snapshot. If other writers have deleted
+// input rows by position, it writes deletes for the same rows of the outputs, and stores them in res.Deletes. The error
+// wraps ErrChanged if the group must be rewritten instead.
 func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 	if rb.head.Snapshot == nil {
 		return changedErrorf("the table can no longer be rewritten: %s", rb.head.Reason)
@@ -123,6 +129,7 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 		return nil
 	}
 
+	// Committing the outputs without the new deletes would restore the deleted rows.
 	if !res.knowsPositions() {
 		return changedErrorf("rows were deleted, and their positions in the outputs are unknown")
 	}
@@ -166,7 +173,9 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 	return nil
 }
 
-// checkInput checks that f can still be replaced, and returns the deletes that now apply to it.
+// checkInput checks that the input f can still be replaced in the new snapshot, and returns the deletes that apply to
+// it there. lineage reports whether the outputs preserve row IDs. The error wraps ErrChanged if f was removed, was
+// assigned other row IDs, or can no longer be rewritten.
 func (rb rebaser) checkInput(f snapshot.File, lineage bool) (snapshot.Applied, error) {
 	// A file that was removed and added again has a new sequence number and different deletes.
 	path := f.Data.FilePath()
@@ -190,8 +199,9 @@ func (rb rebaser) checkInput(f snapshot.File, lineage bool) (snapshot.Applied, e
 	return rb.head.Snapshot.Deletes.ForFile(live)
 }
 
-// checkEqualityDeletes checks that replacing f with outputs preserves the effect of current, the
-// equality deletes that apply to f in the new snapshot.
+// checkEqualityDeletes checks that equality deletes remove the same rows whether or not outputs replace the input f.
+// current are the equality deletes that apply to f in the new snapshot. If rows could be restored or lost, the error
+// wraps ErrChanged.
 func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entry, outputs []iceberg.DataFile) error {
 	path := f.Data.FilePath()
 	added, existing := splitBySequence(current, rb.sequence)
@@ -206,7 +216,8 @@ func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entr
 		return changedErrorf("the equality deletes of data file %s changed after it was read", path)
 	}
 
-	// The outputs lack dropped columns, by which a writer with an older schema can still delete.
+	// A writer with an older schema can still delete by a column that was dropped. The outputs lack that column, so the
+	// delete would miss its rows.
 	for _, d := range current {
 		if d.Sequence > rb.sequence && slices.ContainsFunc(d.File.EqualityFieldIDs(), rb.isDropped) {
 			return changedErrorf("new equality deletes of data file %s have a key column that was dropped", path)
@@ -230,12 +241,14 @@ func (rb rebaser) checkEqualityDeletes(f snapshot.File, current []*snapshot.Entr
 	return nil
 }
 
+// isDropped reports whether a field is missing from the table's current schema.
 func (rb rebaser) isDropped(fieldID int) bool {
 	_, live := rb.schema.FindTypeByID(fieldID)
 	return !live
 }
 
-// withInputs returns a copy of res whose inputs have the new snapshot's deletes, for Verify.
+// withInputs returns a copy of res that Verify can check after a rebase. current is res.Group with the position deletes
+// of the new snapshot, and deleted has the rows that they remove.
 func (res Result) withInputs(current planner.Group, deleted deletions) Result {
 	res.Group = current
 	res.dropped = maps.Clone(res.dropped)
@@ -245,7 +258,8 @@ func (res Result) withInputs(current planner.Group, deleted deletions) Result {
 	return res
 }
 
-// splitBySequence returns the sorted paths of the deletes above sequence, and of the remainder.
+// splitBySequence returns the paths of the deletes whose sequence number is higher than sequence, and the paths of the
+// other deletes. Both lists are sorted.
 func splitBySequence(deletes []*snapshot.Entry, sequence int64) (above, below []string) {
 	for _, e := range deletes {
 		if e.Sequence > sequence {
@@ -259,7 +273,8 @@ func splitBySequence(deletes []*snapshot.Entry, sequence int64) (above, below []
 	return above, below
 }
 
-// writeDeletes writes delete files for rows of the outputs, and checks them by reading them back.
+// writeDeletes writes position delete files or deletion vectors that remove rows from outputs, and returns them. rows
+// has ascending positions by output path. The files are read back, and a mismatch wraps outcome.ErrIntegrity.
 func (rb rebaser) writeDeletes(ctx context.Context, outputs []iceberg.DataFile, rows deletefile.Positions) ([]iceberg.DataFile, error) {
 	first := &snapshot.Entry{File: outputs[0]} // All outputs belong to one partition.
 	partition := &planner.PartitionDeletes{Spec: *rb.tbl.Metadata().PartitionSpecByID(first.Spec()), Data: []*snapshot.Entry{first}}

@@ -14,15 +14,21 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// CanRebaseLateDeletes reports whether the rows of a committed result's inputs can still be located in head.
+// CanRebaseLateDeletes reports whether [RebaseLateDeletes] can translate deletes from the inputs of res, which is
+// already committed, to its outputs. That requires that the output position of each input row is known, and that all
+// outputs are still live in head. It is false if head is nil.
 func (res *Result) CanRebaseLateDeletes(head *snapshot.Snapshot) bool {
 	isGone := func(df iceberg.DataFile) bool { return head.ByPath[df.FilePath()] == nil }
 	return head != nil && res.knowsPositions() && !slices.ContainsFunc(res.Outputs, isGone)
 }
 
-// RebaseLateDeletes is like Rewriter.Rebase for results that are already committed. late has the rows that writers
-// have since deleted from their inputs, whose results must pass CanRebaseLateDeletes. It writes the deletes of the
-// same rows from the outputs, and returns the changes that commit them on head, the current snapshot of tbl.
+// RebaseLateDeletes applies late deletes to the outputs of results that are already committed. A late delete comes from
+// a writer that read the table before the rewrite and committed after it, without validation. It names an input that
+// has been replaced, so it has no effect, and the row survives in an output.
+//
+// late has the positions of those rows by input path. Each result with such an input must pass CanRebaseLateDeletes.
+// RebaseLateDeletes writes deletes for the same rows of the outputs, and returns the changes that commit them on head,
+// the current snapshot of tbl.
 //
 //nolint:revive // Each of the six parameters is a separate input.
 func RebaseLateDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, head *snapshot.Snapshot, results []Result, late deletefile.Positions) (manifest.FileChanges, error) {
@@ -60,7 +66,8 @@ func RebaseLateDeletes(ctx context.Context, tbl *table.Table, files *tableio.Fil
 	return changes, nil
 }
 
-// locateLateDeletes returns the output positions of the rows in late that belong to res.
+// locateLateDeletes translates deleted rows of the inputs of res to positions in its outputs. late has the rows by
+// input path, and may include files of other groups, which are ignored.
 func (rb rebaser) locateLateDeletes(ctx context.Context, res *Result, late deletefile.Positions) (deletefile.Positions, error) {
 	if !slices.ContainsFunc(res.Group.Files, func(f snapshot.File) bool { return late[f.Data.FilePath()] != nil }) {
 		return deletefile.Positions{}, nil

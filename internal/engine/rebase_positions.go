@@ -15,13 +15,16 @@ import (
 // deletions holds the rows that position deletes and deletion vectors remove, by data file path.
 type deletions map[string]fileDeletions
 
+// fileDeletions holds the rows that are deleted by position from one data file, and identifies the delete files that
+// they were read from.
 type fileDeletions struct {
-	keys []string // sorted keys of the delete files
+	keys []string // the result of deleteKeys for those delete files
 	rows *deletefile.Bitmap
 }
 
-// update reads the deletes of files that d does not reflect yet, and reports whether there were any.
-// On error, d is unchanged.
+// update brings d up to date with the position deletes and deletion vectors that apply to files. It reads deletes only
+// for the data files that are new to d or whose delete files have changed, and reports whether there were any such data
+// files. On error, d is unchanged.
 func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapshot.File) (updated bool, err error) {
 	next := make(deletions)
 	var unread []snapshot.File
@@ -57,12 +60,16 @@ func (d deletions) update(ctx context.Context, storage iceio.IO, files []snapsho
 	return len(next) > 0, nil
 }
 
-// knowsPositions reports whether it is known which input rows were written, and in which order.
+// knowsPositions reports whether the output position of each input row can be computed, which translating a position
+// delete requires. The outputs must keep the input order, or the sort must have been recorded. If the group has
+// equality deletes, the rows that they removed must be known too.
 func (res *Result) knowsPositions() bool {
 	return (res.ordered || res.permutation != nil) && (!hasEqualityDeletes(res.Group) || res.dropped != nil)
 }
 
-// readOriginalDeletes sets deletedAtRead on first use.
+// readOriginalDeletes loads res.deletedAtRead, the rows that were deleted by position when the inputs were read, unless
+// an earlier call has. A rebase compares them with the current deletes to find the new ones. If the delete files cannot
+// be read, the error wraps ErrChanged.
 func (res *Result) readOriginalDeletes(ctx context.Context, storage iceio.IO) error {
 	if res.deletedAtRead != nil {
 		return nil
@@ -75,11 +82,16 @@ func (res *Result) readOriginalDeletes(ctx context.Context, storage iceio.IO) er
 	return nil
 }
 
-// newlyDeletedRows returns the written rows that were deleted after the inputs were read. Rows are
-// numbered from 0 across all inputs, not counting the rows that the rewrite dropped.
+// newlyDeletedRows returns the rows that the rewrite wrote and that another writer has since deleted. current has the
+// rows that are now deleted by position from each input. The result has ascending row numbers, which count from 0
+// across all inputs and leave out the rows that the rewrite dropped. outputPositions has an example.
+//
+// If a row that was deleted by position is live again, the error wraps ErrChanged.
 func (res *Result) newlyDeletedRows(current deletions) ([]int64, error) {
 	var numbers []int64
 	var written, newDeletes, alreadyDropped int64
+	// Walk the inputs in the order in which they were read. written is the number of the next row that the rewrite
+	// kept.
 	for _, f := range res.Group.Files {
 		path := f.Data.FilePath()
 		before, after := res.deletedAtRead[path].rows, current[path].rows
@@ -121,7 +133,24 @@ func (res *Result) newlyDeletedRows(current deletions) ([]int64, error) {
 	return numbers, nil
 }
 
-// outputPositions returns the output positions of the rows deleted after the inputs were read.
+// outputPositions translates the deletes that were added after the inputs were read to positions in the outputs, by
+// output path. current has all rows that are now deleted by position from each input.
+//
+// For example, input A has 5 rows, of which A1 was already deleted, and input B has 4. The rewrite wrote the first 5 of
+// the remaining rows to output X, and the other 3 to Y. Another writer then deletes A3 and B2. newlyDeletedRows numbers
+// the written rows in input order, and returns 2 and 6:
+//
+//	input row    A0  A2  A3  A4  B0  B1  B2  B3
+//	row number    0   1   2   3   4   5   6   7
+//	output row   X0  X1  X2  X3  X4  Y0  Y1  Y2
+//
+// Without sorting, the outputs have the same order, so the result is X2 and Y1. After a sort, res.permutation has the
+// row number that ended up in each output row:
+//
+//	permutation   4   6   0   3   7   1   5   2
+//	output row   X0  X1  X2  X3  X4  Y0  Y1  Y2
+//
+// The numbers 6 and 2 are at indexes 1 and 7, so the result is X1 and Y2.
 func (res *Result) outputPositions(current deletions) (deletefile.Positions, error) {
 	numbers, err := res.newlyDeletedRows(current)
 	if err != nil {

@@ -15,16 +15,16 @@ import (
 type Result struct {
 	Group   planner.Group
 	Outputs []iceberg.DataFile
-	// RowsIn counts the input rows, RowsDeleted the rows that the engine dropped because of
-	// deletes, and RowsOut the rows in the outputs' metadata.
+	// RowsIn counts the input rows, RowsDeleted the rows that the engine dropped because of deletes, and RowsOut the
+	// rows in the outputs' metadata.
 	RowsIn, RowsDeleted, RowsOut int64
 	BytesIn, BytesOut            int64
 	Elapsed                      time.Duration
 	// Skipped lists the files that were excluded from the group. If the remaining files do not
 	// justify a rewrite, Err is set.
 	Skipped []SkippedFile
-	// Err is set if the group failed. Rewrite then deletes the outputs, and lists in Orphans any that
-	// it could not delete.
+	// Err is set if the group failed or could not be rebased. After a failure, Rewrite deletes the outputs, and lists
+	// in Orphans any that it could not delete.
 	Err     error
 	Orphans []string
 	// Pages counts how the pages of the outputs were produced.
@@ -37,22 +37,22 @@ type Result struct {
 	Deletes []iceberg.DataFile
 
 	ordered     bool           // the outputs preserve the input row order
-	permutation *permutation   // maps input rows to sorted rows; nil if unknown
+	permutation *permutation   // how sorting moved the rows; nil if unsorted or not recorded
 	created     []string       // every path that the group created
 	files       *tableio.Files // of the whole Rewrite call; nil for a group that another process rewrote
 	cache       *tableio.Cache // inputs of the whole Rewrite call; Check empties it
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.
 	dropped map[string]*deletefile.Bitmap
-	// lostRows holds the paths of the inputs that have deleted rows. Check sets it.
+	// lostRows reports, by input path, whether deletes removed any of the input's rows. Check sets it.
 	lostRows map[string]bool
 	// deletedAtRead and deletedAtRebase hold the input rows that were deleted by position when the
 	// inputs were read, and as of the last rebase.
 	deletedAtRead, deletedAtRebase deletions
 }
 
-// NewResult returns the result of a group that another process rewrote. ordered specifies whether
-// the outputs preserve the input row order. RemoveOutputs does not delete these outputs.
+// NewResult returns the Result of a group that another process rewrote, so that this process can check and commit it.
+// ordered specifies whether the outputs preserve the input row order. RemoveOutputs does not delete these outputs.
 func NewResult(g planner.Group, outputs []iceberg.DataFile, ordered bool) Result {
 	res := Result{Group: g, Outputs: outputs, ordered: ordered}
 	res.countInputs()

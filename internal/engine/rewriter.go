@@ -33,7 +33,8 @@ type Options struct {
 	Parallel int
 	// Verify makes Check call Verify for every group.
 	Verify bool
-	// Progress, when set, is called after every batch, from several goroutines.
+	// Progress, when set, is called after each output row group, and while a sort reads its inputs. Calls come from
+	// several goroutines.
 	Progress func(Progress)
 	// Logger receives one line per group. The zero value logs nothing.
 	Logger zerolog.Logger
@@ -41,8 +42,8 @@ type Options struct {
 	TempDir string
 	// TempSpace limits the sort spills. The default is no limit.
 	TempSpace *rowsort.Space
-	// Recompress disables server-side copies. If the table sets a compression level, it also applies that to the
-	// pages that are moved.
+	// Recompress disables server-side copies. If the table sets a compression level, spliced pages are also compressed
+	// again at that level.
 	Recompress bool
 	// ServerSideCopy selects which row groups of large files the object store copies. The
 	// default is splice.CopyAuto.
@@ -56,11 +57,12 @@ type Progress struct {
 	BytesDone, Bytes    int64 // input bytes, estimated from rows
 }
 
-// Rewriter rewrites groups. It is safe for concurrent use.
+// Rewriter rewrites file groups and checks the results. Concurrent calls share its memory limit. It is safe for
+// concurrent use.
 type Rewriter struct {
 	opts   Options
 	faults Faults
-	memory *semaphore.Weighted
+	memory *semaphore.Weighted // bytes of Options.Memory; nil if there is no limit
 
 	// The groups of one call share these. They are set only in the copy of the Rewriter that the call makes.
 	settings     *tableSettings
@@ -85,24 +87,24 @@ func (r *Rewriter) WithFaults(faults Faults) *Rewriter {
 	return &faulty
 }
 
-// Rewrite reads each group with its deletes applied and writes its outputs. Results come in the
-// order of groups.
+// Rewrite reads each group with its deletes applied and writes its outputs. It returns a Result for each group, in the
+// same order. The results must pass Check before they are committed.
 //
-// A file that is missing, corrupt or unsupported is left out of its group. A group that fails has
-// its Err set and its outputs deleted, and the other groups continue. Rewrite returns an error only if ctx is
-// canceled or two groups share a file, and then deletes all outputs. It never changes the table, so it can
-// be retried.
+// A file that is missing, corrupt or unsupported is left out of its group. A group that fails has its Err set and its
+// outputs deleted, and the other groups continue. Rewrite returns an error only if ctx is canceled or two groups share
+// a file, and then deletes all outputs. It never changes the table, so it can be retried.
 //
-// The outputs are created through files. Sorted results can be rebased until files is closed.
+// The outputs are created through files. Sorted results can be rebased until files is closed, because closing it
+// deletes the temporary file that records how the rows were moved.
 func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) ([]Result, error) {
 	round := *r
 	round.permutations = newPermutationFile(files, r.opts.TempDir)
 	return round.RewritePart(ctx, tbl, files, groups, len(groups))
 }
 
-// RewritePart is like Rewrite for a caller that divides total groups among concurrent calls. It
-// leaves memory for the other calls. It does not record how sorting moves rows, so position deletes
-// cannot be rebased onto its sorted outputs.
+// RewritePart is like Rewrite for a caller that divides its groups among concurrent calls, as a distributed compaction
+// does. total is the number of groups in all calls together, and this call leaves memory for the others. It does not
+// record how sorting moves rows, so position deletes cannot be rebased onto its sorted outputs.
 func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]Result, error) {
 	if err := checkDisjoint(groups); err != nil {
 		return nil, err
@@ -125,7 +127,8 @@ func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tab
 	return nil, cause
 }
 
-// checkDisjoint returns an error if a file appears more than once in groups.
+// checkDisjoint returns an error if a file appears more than once in groups, because the outputs would then have its
+// rows twice.
 func checkDisjoint(groups []planner.Group) error {
 	owner := make(map[string]string)
 	for _, g := range groups {
@@ -140,9 +143,9 @@ func checkDisjoint(groups []planner.Group) error {
 	return nil
 }
 
-// rewriteGroups starts the groups in order. A group occupies a worker only while it needs a CPU:
-// its small inputs are downloaded before, and its uploads finish afterward. parallel.ForEach cannot free
-// a worker early.
+// rewriteGroups rewrites groups concurrently, starting them in order, and returns a Result for each. A group occupies
+// one of the Options.Parallel workers only while it needs a CPU: its small inputs are downloaded before, and its
+// uploads finish afterward. That rules out parallel.ForEach, which cannot free a worker early.
 func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group) []Result {
 	cache := r.newRewriteCache(ctx, tbl, groups)
 	defer cache.Stop()
@@ -172,8 +175,8 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 	return results
 }
 
-// rewriteGroup rewrites a single group and cleans up after a failure. It calls releaseWorker once
-// only uploads remain.
+// rewriteGroup rewrites a single group and waits for its uploads. After a failure, it sets the result's Err and deletes
+// the outputs. It calls releaseWorker as soon as only uploads remain, so that the next group can start.
 func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, g planner.Group, releaseWorker func()) Result {
 	tbl = g.OutputTable(tbl)
 	res := Result{Group: g}
@@ -182,7 +185,8 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 
 	err := r.rewriteUsable(ctx, datafile.Source{Table: tbl, Files: files}, &res)
 
-	// An upload that is still running could fail, or create its file after the cleanup.
+	// Wait for the uploads even after an error. An upload that is still running could fail, or create its file after
+	// the cleanup.
 	releaseWorker()
 	if uploadErr := files.Flush(); uploadErr != nil {
 		err = errors.Join(err, uploadErr)
@@ -205,8 +209,9 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 	return res
 }
 
-// rewriteUsable writes the outputs of res.Group. Whenever it meets a file that it cannot use, it starts
-// over without that file.
+// rewriteUsable writes the outputs of res.Group, in several attempts if necessary. If an attempt fails because of an
+// input, it deletes the outputs so far and starts over: with more memory, with optional columns if the inputs disagree
+// on which are required, or without the files that are unusable. Those files move from res.Group to res.Skipped.
 func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *Result) (err error) {
 	defer parallel.Recover(&err)
 	for a := (attempt{}); ; {
@@ -218,6 +223,7 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 			return errors.Join(err, removeErr)
 		}
 
+		// Prefer the remedies that keep all files in the group. Each attempt changes something, so the loop ends.
 		rule := ruleOf(err)
 		needsMemory := rule == column.RuleMemory || rule == splice.RuleTooManyRuns
 		switch {
@@ -238,9 +244,9 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 	}
 }
 
-// skipUnusable removes the files that cannot be rewritten from res.Group, after an attempt has failed with
-// cause. Skipped files keep their deletes. It returns nil if the planner would have selected the remaining
-// files on their own.
+// skipUnusable moves the files that cannot be rewritten from res.Group to res.Skipped, after an attempt has failed with
+// cause. Skipped files keep their deletes. It returns nil if another attempt is worthwhile, because the planner would
+// have selected the remaining files on their own. If no file is to blame, it returns cause.
 func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *Result, cause error) error {
 	skipped, err := r.findAffected(ctx, src, res, cause)
 	if err != nil {
@@ -259,7 +265,9 @@ func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *R
 	return nil
 }
 
-// findAffected returns the files that cause applies to, and any others that would fail a further attempt.
+// findAffected returns the files to leave out of res.Group after an attempt has failed with the error cause. It
+// examines all files of the group, so that the next attempt does not fail on another one. After the first failure, it
+// reads only footers. After a later failure, it decodes every file.
 func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *Result, cause error) ([]SkippedFile, error) {
 	// After a second failure, reading every file is cheaper than one attempt for each corrupt one.
 	var decodeWithin *groupMemory

@@ -9,38 +9,47 @@ import (
 
 // All sizes of row groups are compressed.
 const (
-	// scanRowGroupBytes is the default size. A reader sends a request for each column chunk that it needs, and each
-	// chunk repeats its dictionary. Files are divided evenly, so row groups have between half and all of this size.
+	// scanRowGroupBytes is the preferred maximum size of an output row group, unless the table sets a size. Smaller row
+	// groups slow down scans, because a reader sends a request for each column chunk that it needs, and each chunk
+	// repeats its dictionary. Files are divided evenly, so row groups have between half and all of this size.
 	scanRowGroupBytes = 32 << 20
-	// Lookups by a sort key skip all other row groups. Those need only reach both of these sizes.
+	// lookupRowGroupRows and lookupRowGroupBytes give sorted tables smaller row groups, which end once they reach both
+	// values. A lookup by the sort key skips all row groups but one, so it then reads less.
 	lookupRowGroupRows  = 128 << 10
 	lookupRowGroupBytes = 4 << 20
-	// defaultMaxRowGroupBytes limits the inputs of a row group, unless the table sets a size.
+	// defaultMaxRowGroupBytes limits the input bytes that go into one output row group, unless the table sets a size.
 	defaultMaxRowGroupBytes = 64 << 20
-	// minRowBytes is the least that a row counts against that limit. Checks need memory for each row of a row group.
+	// minRowBytes is the least that a row counts against the size limit of a row group. It limits the number of tiny
+	// rows, because checks need memory for each row of a row group.
 	minRowBytes = 16
-	// maxFragmentPercent is the part of the preferred size below which an input row group is merged with its neighbors
-	// instead of being copied. It is less than half, so that the outputs of earlier runs are copied.
+	// maxFragmentPercent is the percentage of the preferred size below which an input row group is merged with its
+	// neighbors instead of being copied server-side. It is less than half, so that the outputs of earlier runs are
+	// copied.
 	maxFragmentPercent = 35
-	// maxOvershootPercent is how far a row group may exceed the limit before it is split. Its size is only estimated
-	// in advance, and two halves would be further from the limit than a slightly larger row group is.
+	// maxOvershootPercent is how far an encoded row group may exceed the table's size limit before it is split. Its
+	// size is only estimated in advance, and two halves would be further from the limit than a slightly larger row
+	// group is.
 	maxOvershootPercent = 33
 )
 
-// maxRowGroupBytes returns the size limit for the row groups of a table, given enough memory.
+// maxRowGroupBytes returns the size limit for the row groups of a table, given enough memory. It is the table's
+// write.parquet.row-group-size-bytes, or 64 MiB by default. A larger setting counts only up to half the target file
+// size.
 func maxRowGroupBytes(props iceberg.Properties, target planner.Target) int64 {
 	return min(int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, defaultMaxRowGroupBytes)), max(defaultMaxRowGroupBytes, target.Size/2))
 }
 
-// rowGroupLimits bounds an output row group.
+// rowGroupLimits holds the limits on the output row groups of a group. Sizes are compressed bytes.
 type rowGroupLimits struct {
-	rows, bytes int64
-	inputBytes  int64 // above which an input row group is divided
-	tableBytes  int64 // like inputBytes, but regardless of memory
-	isAuto      bool  // the table leaves the size to the writer
+	rows, bytes int64 // the most rows and input bytes for one output row group
+	inputBytes  int64 // the size above which an input row group is divided
+	tableBytes  int64 // see maxRowGroupBytes; unlike inputBytes, it does not depend on memory
+	isAuto      bool  // the table sets neither the size nor the row count of row groups
 	hasKey      bool  // the table's owner chose an order, presumably for lookups
 }
 
+// newRowGroupLimits returns the limits for the output row groups of g. memory is the number of bytes that the inputs of
+// one row group may take.
 func newRowGroupLimits(tbl *table.Table, g planner.Group, memory int64) rowGroupLimits {
 	props := tbl.Properties()
 	tableBytes := maxRowGroupBytes(props, g.Target())
@@ -55,7 +64,11 @@ func newRowGroupLimits(tbl *table.Table, g planner.Group, memory int64) rowGroup
 	}
 }
 
-// preferredRows returns the length that row groups should not exceed, given the size of a row. It is at least 1.
+// preferredRows returns the number of rows that an output row group should not exceed, given the compressed size of a
+// row. It is at least 1.
+//
+// For example, with the default settings and rows of 128 bytes, it is 262,144 rows, which fill scanRowGroupBytes. A
+// sorted table gets lookupRowGroupRows instead, which is 131,072.
 func (l rowGroupLimits) preferredRows(bytesPerRow float64) int64 {
 	rows := min(l.rows, rowsIn(l.bytes, bytesPerRow))
 	if !l.isAuto {
@@ -67,15 +80,18 @@ func (l rowGroupLimits) preferredRows(bytesPerRow float64) int64 {
 	return min(rows, rowsIn(scanRowGroupBytes, bytesPerRow))
 }
 
-// isOversized reports whether a row group of the given size should be split.
+// isOversized reports whether an encoded row group of the given size exceeds the table's limit by so much that it
+// should be split.
 func (l rowGroupLimits) isOversized(bytes int64) bool {
 	return 100*(bytes-l.tableBytes) > maxOvershootPercent*l.tableBytes
 }
 
-// isFragment reports whether rows of the given size are too few for a row group of their own.
+// isFragment reports whether the given number of rows, with the given total size, is too small for a row group of its
+// own. Such rows should be merged with their neighbors. It is false for no rows.
 func (l rowGroupLimits) isFragment(rows, bytes int64) bool {
 	return rows > 0 && rows < l.preferredRows(float64(max(1, bytes))/float64(rows))*maxFragmentPercent/100
 }
 
-// evenPart returns the length of the fewest equal parts of rows that do not exceed limit. Both must be positive.
+// evenPart divides rows into the fewest equal parts of at most limit rows, and returns the length of a part, rounded
+// up. For example, 250 rows with a limit of 100 make three parts, so the result is 84. Both arguments must be positive.
 func evenPart(rows, limit int64) int64 { return divideRoundingUp(rows, divideRoundingUp(rows, limit)) }

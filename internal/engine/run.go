@@ -23,7 +23,8 @@ import (
 	"compactor/internal/planner"
 )
 
-// run is one attempt to write the outputs of a group.
+// run holds the state of one attempt to write the outputs of a group. Row groups flow from the reader through pack or
+// sort to the queue, which encodes them and passes them to the output writer.
 type run struct {
 	attempt
 
@@ -34,7 +35,7 @@ type run struct {
 	share    *resourceShare
 	order    rowsort.Order // empty for bin-packing
 
-	stored *iceberg.Schema // the fields of the outputs
+	stored *iceberg.Schema // the fields of the outputs, under the names that files use
 	opts   splice.Options
 	limits rowGroupLimits
 	reader *inputReader
@@ -42,16 +43,18 @@ type run struct {
 	queue  *outputQueue // leads to output while rows are written
 
 	pending     pendingInputs
-	permutation *permutation
+	permutation *permutation // records the sort for a rebase; may be nil
 }
 
-// attempt holds what earlier attempts have shown that a group needs.
+// attempt holds the settings with which a group is rewritten again, after earlier attempts have failed. The zero value
+// is the first attempt.
 type attempt struct {
-	leastMemory      int64 // in live bytes; 0 in the first attempt
-	mixesNullability bool  // the outputs cannot adopt the required columns of the first input
+	leastMemory      int64 // live bytes to reserve at least
+	mixesNullability bool  // the inputs differ in which columns are required, so the table's schema decides
 }
 
-// tableSettings holds what the groups of one table share, because creating it costs more than a tiny group does.
+// tableSettings caches the output schema and the writer options of a table for all groups of a call, because computing
+// them costs more than rewriting a tiny group does.
 type tableSettings struct {
 	once sync.Once
 	// stored has the fields of the outputs without and with row lineage, under the names that files use.
@@ -60,7 +63,8 @@ type tableSettings struct {
 	err    error
 }
 
-// get returns the schema and the options of g's outputs. All calls must pass versions of the same table.
+// get returns the schema and the writer options of g's outputs, and computes them on the first call. All calls must
+// pass versions of the same table. It is safe for concurrent use.
 func (s *tableSettings) get(tbl *table.Table, g planner.Group) (*iceberg.Schema, splice.Options, error) {
 	s.once.Do(func() {
 		for i, sc := range []*iceberg.Schema{tbl.Schema(), iceberg.SchemaWithRowLineage(tbl.Schema())} {
@@ -77,15 +81,17 @@ func (s *tableSettings) get(tbl *table.Table, g planner.Group) (*iceberg.Schema,
 	return s.stored[0], s.opts, s.err
 }
 
+// hasLineage reports whether the outputs of g store the row lineage columns of format version 3.
 func hasLineage(tbl *table.Table, g planner.Group) bool {
 	return g.Lineage && tbl.Metadata().Version() >= 3
 }
 
-// pendingInputs holds loaded row groups until there are enough to process.
+// pendingInputs collects loaded input row groups until there are enough for an output row group, or for a call to the
+// sorter.
 type pendingInputs struct {
 	rowGroups   []splice.RowGroup
 	rows, bytes int64
-	cost        int64 // bytes held of the reader's budget
+	cost        int64 // bytes of inputReader.memory to release once the rows are processed
 	metadata    int64 // estimated bytes of parsed footers, which exceed the size of tiny files
 }
 
@@ -96,17 +102,21 @@ func (p *pendingInputs) add(rg splice.RowGroup) {
 	p.metadata += rowGroupMetadataSize(rg.File)
 }
 
-// writeGroup writes the outputs of res.Group and records them in res. If it fails, the caller deletes the
-// files that it created.
+// writeGroup makes one attempt to write the outputs of res.Group, and records them in res. If it fails, the caller must
+// delete the files that it created.
 func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Result, a attempt) error {
 	order, err := res.Group.WriteOrder(src.Table)
 	if err != nil {
 		return err
 	}
+
+	// Resolve equality deletes to positions first. Matching reserves memory of its own and releases it before the
+	// reservation below, so the group never waits for memory while it holds some.
 	if res.dropped, err = r.findDroppedRows(ctx, src, res.Group); err != nil {
 		return err
 	}
 
+	// Wait for the temporary space of a sort, and then for memory.
 	if len(order.Keys) > 0 {
 		release, err := r.opts.TempSpace.Reserve(ctx, res.Group.Bytes)
 		if err != nil {
@@ -120,6 +130,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	}
 	defer release()
 
+	// Set up the reader and the writer, and pass all rows through them.
 	groupRun := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
 	defer groupRun.share.release()
 	if groupRun.order, err = withClusterRanks(ctx, src, groupRun.group, order, memory); err != nil {
@@ -133,6 +144,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 		return err
 	}
 
+	// Record the outputs, and what a rebase needs to find an input row in them.
 	res.Outputs = groupRun.output.files
 	res.Pages = groupRun.output.pages
 	res.NotCopied = groupRun.reader.notCopied
@@ -143,12 +155,14 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 
 func (r *run) isSorted() bool { return len(r.order.Keys) > 0 }
 
-// preferredRows returns the length that the next row group should not exceed.
+// preferredRows returns the number of rows that the next output row group should not exceed, given the current estimate
+// of a row's size.
 func (r *run) preferredRows() int64 {
 	return r.limits.preferredRows(r.queue.forecast.sizer.bytesPerRow)
 }
 
-// prepare sets up the reader and the writer. If deleted is nil, it reads the deleted rows.
+// prepare sets up the reader and the writer of r. deleted has the rows to omit, by input path. It is nil for a group
+// without equality deletes, and prepare then reads the position deletes itself.
 func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
 	stored, opts, err := r.rewriter.settings.get(r.tbl, r.group)
 	if err != nil {
@@ -176,6 +190,8 @@ func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 		}
 	}
 
+	// Create the writer and the reader. Both need the deleted rows: the writer to estimate sizes, and the reader to
+	// omit them.
 	r.limits = newRowGroupLimits(r.tbl, r.group, r.memory.output)
 	r.output = newOutputWriter(r.tbl, r.group, storage, newSizer(r.tbl, r.group, deleted))
 	r.output.onAppend = r.reportWritten
@@ -187,6 +203,7 @@ func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	r.reader.isTooCoarse = r.isTooCoarse
 	r.reader.files.Options = r.opts.Column
 
+	// Decide what the output schema adopts from the inputs, so that their pages can be spliced.
 	keep := schema.Keep{Required: !r.mixesNullability}
 	if property.Bool(r.tbl.Properties(), table.ParquetShredVariantsKey, false) {
 		if keep.Shredding, err = r.reader.chooseShredding(ctx, r.group.Files); err != nil {
@@ -195,6 +212,7 @@ func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[stri
 	}
 	r.reader.files.Keep(keep)
 
+	// Only bin-packing can copy row groups server-side, and only a sort has a permutation to record.
 	switch {
 	case !r.isSorted():
 		return r.prepareCopies()
@@ -213,7 +231,9 @@ const (
 	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
 )
 
-// prepareCopies enables server-side copies if possible.
+// prepareCopies lets the reader select row groups for server-side copies, if the group has a large file and the
+// options, the table and the object store allow copies. If one of those three rules them out, it records the reason for
+// Result.NotCopied, unless copies are turned off.
 func (r *run) prepareCopies() error {
 	isLarge := func(f snapshot.File) bool {
 		return f.Data.FileSizeBytes() > maxWholeFetchBytes || r.opts.CopyMode == splice.CopyAlways
@@ -248,7 +268,8 @@ func (r *run) prepareCopies() error {
 	return nil
 }
 
-// write consumes the input row groups in order and assembles them into row groups and files.
+// write reads all inputs of the group and writes its output files. One goroutine reads row groups ahead, and another
+// packs or sorts them and queues them for encoding. The first error stops both.
 func (r *run) write(ctx context.Context) error {
 	rowGroups := make(chan inputRowGroup)
 	work, ctx := errgroup.WithContext(ctx)
@@ -275,6 +296,7 @@ func (r *run) write(ctx context.Context) error {
 			output: r.output, share: r.share, work: work, newBuilder: newBuilder, measuresFirst: r.needsMeasurement(), forecast: r.output.position(),
 		}
 
+		// Iterate over the row groups, starting with the one already received, and count each toward the growth limit.
 		all := func(yield func(inputRowGroup) bool) {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
@@ -298,8 +320,10 @@ func (r *run) write(ctx context.Context) error {
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }
 
-// needsMeasurement reports whether the size of the inputs is a poor basis for several row groups. The table's settings may
-// make them far larger than their memory, or a file may have too few to make up for an error.
+// needsMeasurement reports whether the first output row group must be encoded and measured before others are started,
+// because the size of the inputs is too poor an estimate. That has two causes. Without compression or dictionaries, row
+// groups may grow far beyond the memory planned for them. And a file with only a few row groups cannot make up for a
+// misjudged one.
 func (r *run) needsMeasurement() bool {
 	mayExpand := r.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(r.tbl.Properties())
 	hasFewPerFile := r.group.Outputs > 1 && r.limits.bytes > r.group.Target().Size/4
@@ -316,7 +340,8 @@ func (r *run) takePending() pendingInputs {
 	return pending
 }
 
-// reportWritten reports the progress after the given number of rows. Reading them was half of a sort.
+// reportWritten reports the group's progress once the given number of rows has been written. In a sort, reading the
+// inputs counts as the first half of the progress, and writing as the second.
 func (r *run) reportWritten(rows int64) {
 	if r.isSorted() {
 		rows = (r.output.sizer.rowsTotal + rows) / 2
@@ -324,6 +349,7 @@ func (r *run) reportWritten(rows int64) {
 	r.reportProgress(rows)
 }
 
+// reportProgress tells Options.Progress, if it is set, that done of the group's live rows have been processed.
 func (r *run) reportProgress(done int64) {
 	g, total := r.group, r.output.sizer.rowsTotal
 	if report := r.rewriter.opts.Progress; report != nil {

@@ -7,7 +7,8 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// pack writes the rows in their input order.
+// pack bin-packs a group: it combines the input row groups into output row groups and files, and keeps the order of the
+// rows.
 func (r *run) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
 	for rg := range rowGroups {
 		if err := r.packRowGroup(ctx, rg); err != nil {
@@ -20,7 +21,10 @@ func (r *run) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 	return r.flush(ctx, false)
 }
 
+// packRowGroup passes the next input row group to the outputs. It either has the object store copy rg, or adds its rows
+// to the output row group being assembled.
 func (r *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
+	// Write the pending rows first if a copy must follow them, or if memory has no room for both.
 	if rg.IsCopy() || r.pending.cost+rg.cost > r.memory.output {
 		if err := r.flush(ctx, !rg.IsCopy()); err != nil {
 			return err
@@ -49,12 +53,14 @@ func (r *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 	return nil
 }
 
-// isTooCoarse reports whether keeping a row group whole would make the outputs uneven.
+// isTooCoarse reports whether an input row group must be divided so that the output files can have similar sizes. That
+// is the case if it exceeds half the target file size, and the group has several outputs.
 func (r *run) isTooCoarse(rg splice.RowGroup) bool {
 	return rg.Bytes() > r.group.Target().Size/2 && r.group.Outputs > 1
 }
 
-// addPart adds rows to the pending ones, after starting a new output row group or file if necessary.
+// addPart adds rg, an input row group or a part of one, to the output row group being assembled. If that row group is
+// complete without rg, addPart first writes it, and closes the file if that is full.
 func (r *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &r.pending
 	exceedsLimit := pending.rows+rg.Rows() > r.limits.rows || pending.bytes+rg.Bytes() > r.limits.bytes || pending.metadata > r.memory.output
@@ -72,8 +78,12 @@ func (r *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 	return nil
 }
 
-// hasPreferredSize reports whether the pending rows make a better row group without the next ones. It divides the
-// rest of the open file evenly, and leaves no fragment at its end.
+// hasPreferredSize reports whether the output row group being assembled should end before another next rows are added.
+// It aims for equal row groups in the rest of the open file, and leaves no tiny one at its end.
+//
+// For example, the file has room for 250,000 more rows, including the pending ones, and the preferred limit is 100,000.
+// Three equal row groups would have 83,334 rows. With 80,000 rows pending, 3,000 more still join them, but 10,000 start
+// a new row group.
 func (r *run) hasPreferredSize(next int64) bool {
 	limit := r.preferredRows()
 	rows := r.pending.rows
@@ -81,8 +91,9 @@ func (r *run) hasPreferredSize(next int64) bool {
 	return min(rows, left-rows) > limit/2 && rows+next > evenPart(left, limit)
 }
 
-// flush writes the pending row groups as one, if their dictionaries and the file's size allow it.
-// isCutShort is as for outputWriter.write.
+// flush queues the pending input row groups to be written as one output row group. The writer splits it if the
+// dictionaries or the file's size require that. isCutShort means that the row group ends only because of a limit or an
+// estimate, so that the writer may merge it with the next if it turns out small.
 func (r *run) flush(ctx context.Context, isCutShort bool) error {
 	p := r.takePending()
 	cost := p.cost
@@ -96,7 +107,8 @@ func (r *run) flush(ctx context.Context, isCutShort bool) error {
 	return r.queue.write(ctx, queuedRows{rows: concatenation(p.rowGroups), count: p.rows, bytes: bytes, isCutShort: isCutShort, release: release})
 }
 
-// concatenation is the rows of loaded row groups.
+// concatenation is a list of loaded input row groups. It implements rows by splicing them, in order, into one row
+// group.
 type concatenation []splice.RowGroup
 
 func (c concatenation) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

@@ -12,15 +12,16 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// The sorter receives small row groups in batches, so that its workers have enough to do. A batch
-// ends at either limit, which apply to each pair of workers.
+// The sorter receives small input row groups in batches, so that its workers have enough to do. A batch ends once it
+// has sortInputRows or sortInputBytes for each pair of workers.
 const (
 	sortInputRows  = 64 << 10
 	sortInputBytes = 4 << 20
 )
 
-// sort reads all input row groups and then writes their rows in order. After partition evolution, the
-// order starts with the new partition fields, and each partition gets its own outputs.
+// sort reads all input row groups and then writes their rows in r.order, spilling to temporary files if they do not fit
+// in memory. After partition evolution, the order starts with the new partition fields, and each partition gets its own
+// outputs.
 func (r *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
 	partitionKeys := len(r.order.Keys) - len(r.group.Sorting.Keys)
 	tempDir := r.rewriter.opts.TempDir
@@ -34,6 +35,8 @@ func (r *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 	}
 	defer r.closeSorter(sorter)
 
+	// The sorter asks for the length of each output row group. ready is the number of sorted rows of one partition that
+	// it has at hand. Without spills, these are all remaining rows of the partition, which tells where its files end.
 	batchRows := func(ready int64) int64 {
 		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
 			r.queue.forecast.sizer.rowsEnd = r.queue.forecast.rows() + ready
@@ -80,7 +83,8 @@ func (r *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 	return addPending()
 }
 
-// hasSortInput reports whether the pending row groups form a batch. It leaves the reader room to load the next batch.
+// hasSortInput reports whether enough input row groups are pending to pass them to the sorter. The threshold grows with
+// the number of workers, but leaves the reader memory to load as much again.
 func (r *run) hasSortInput() bool {
 	pairs := max(1, r.share.workers.Size()/2)
 	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (r.share.inputs.Size()-r.memory.input)/2))
@@ -98,15 +102,16 @@ func (r *run) closeSorter(sorter *splice.Sorter) {
 	}
 }
 
-// sortedRowGroupRows returns the length of the next row group, given the number of sorted rows that
-// are ready. It divides the rest of the open file evenly.
+// sortedRowGroupRows returns how many rows the next output row group of a sort should have, given the number of sorted
+// rows that are ready. It aims for equal row groups in the rest of the open file.
 func (r *run) sortedRowGroupRows(ready int64) int64 {
 	limit := r.preferredRows()
 	rows := min(ready, max(r.queue.forecast.rowsLeftInFile(), limit/8, 1))
 	return evenPart(rows, limit)
 }
 
-// writeSorted writes a batch as one row group, and closes the file if that fills it.
+// writeSorted queues a batch of sorted rows to be written as one row group, and records where its rows came from. It
+// starts a new file if the batch begins a new partition, and closes the file if the batch fills it.
 func (r *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if len(batch.Partition) > 0 {
 		values, rowsEnd := batch.Partition, r.queue.forecast.sizer.rowsEnd
@@ -126,7 +131,7 @@ func (r *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	return r.queue.closeIfFull(ctx, r.preferredRows()/4)
 }
 
-// sortedRows is the rows of a sorter's batch.
+// sortedRows is a batch of decoded rows from the sorter. It implements rows by encoding them as one row group.
 type sortedRows struct{ *splice.Batch }
 
 func (r sortedRows) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

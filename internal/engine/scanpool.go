@@ -8,15 +8,18 @@ import (
 )
 
 const (
-	// A worker that scans row groups is justified by minScannerBytes, and has no use for more than maxScannerBytes.
+	// minScannerBytes is the memory that each worker of a scan needs, so it limits their number. maxScannerBytes is the
+	// most memory per CPU that a scan reserves, because a worker has no use for more.
 	minScannerBytes = 48 << 20
 	maxScannerBytes = 256 << 20
-	// minScanners lets one worker decode while another waits for the object store.
+	// minScanners is the least number of workers in a scan. It lets one worker decode while another waits for the
+	// object store.
 	minScanners = 2
 )
 
-// withScanPool reserves memory for a group, and calls scan with the pool that decodes its row groups. held is the memory
-// that scan needs for other purposes, and least is the minimum for decoding.
+// withScanPool reserves memory for reading a group's files without writing any, as matching keys and verifying do. It
+// calls scan with a pool of workers that decode row groups within that memory, and then releases the memory. held is
+// the number of bytes that scan needs for other purposes, such as deleted keys. least is the minimum for decoding.
 func (r *Rewriter) withScanPool(ctx context.Context, held, least int64, scan func(*parallel.Pool) error) error {
 	cpus := int64(runtime.GOMAXPROCS(0))
 	live, release, err := r.reserve(ctx, held+max(least, min(r.groupShare()-held, cpus*maxScannerBytes)))
@@ -25,7 +28,8 @@ func (r *Rewriter) withScanPool(ctx context.Context, held, least int64, scan fun
 	}
 	defer release()
 
-	// The other half is for open files, for buffers that await reuse, and for the task that may exceed the limit.
+	// The pool gets half of the memory for decoding. The other half is for open files, for buffers that await reuse,
+	// and for the oldest task, which may exceed the pool's limit.
 	live -= held
 	return scan(parallel.NewPool(int(max(minScanners, min(cpus+minScanners, live/minScannerBytes))), live/2))
 }

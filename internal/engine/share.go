@@ -10,23 +10,27 @@ import (
 )
 
 const (
-	// memoryPerWorker is the part of a budget that justifies one column worker.
+	// memoryPerWorker is the memory that a group needs for each worker that processes column chunks. A group with less
+	// memory gets fewer workers, but at least two if it has two CPUs.
 	memoryPerWorker = 48 << 20
-	// queueBytesPerWorker holds the input and the output of a row group.
+	// queueBytesPerWorker is the most extra memory that a group takes per worker to build row groups concurrently. It
+	// holds the input and the output of one row group.
 	queueBytesPerWorker = 2 * defaultMaxRowGroupBytes
-	// maxQueuePercent is the part of a group's spare memory that further row groups may take. The rest is for the
-	// buffers of the workers.
+	// maxQueuePercent is the percentage of a group's spare memory, its share minus its reservation, that it may use to
+	// build row groups concurrently. The rest is for the buffers of the workers.
 	maxQueuePercent = 66
 )
 
-// forGroups returns a copy of r that divides its memory among at most n groups.
+// forGroups returns a copy of r for a call that has n groups. The copy's Options.Parallel is at most n, so that a few
+// groups get larger shares of the memory and the CPUs. It draws on the same memory limit as r.
 func (r *Rewriter) forGroups(n int) *Rewriter {
 	worker := *r
 	worker.opts.Parallel = max(1, min(r.opts.Parallel, n))
 	return &worker
 }
 
-// concurrentGroups returns the number of groups that divide the CPUs and the memory. It falls at the end of a rewrite.
+// concurrentGroups returns the number of groups among which the CPUs and the memory are currently divided. It is
+// Options.Parallel until fewer groups than that are unfinished, and at least 1.
 func (r *Rewriter) concurrentGroups() int {
 	if r.unfinished == nil {
 		return r.opts.Parallel
@@ -34,19 +38,26 @@ func (r *Rewriter) concurrentGroups() int {
 	return max(1, min(r.opts.Parallel, int(r.unfinished.Load())))
 }
 
-// groupShare returns the live memory that a group can use without delaying the others.
+// groupShare returns a group's share of memory, which it can use without delaying other groups. It is Options.Memory
+// divided among the concurrent groups, without the garbage collector's headroom. With 2,000 MiB and four groups, it is
+// 70% of 500, or 350 MiB.
 func (r *Rewriter) groupShare() int64 {
 	return cmp.Or(r.opts.Memory/int64(r.concurrentGroups()), defaultGroupMemory) * planner.LivePercent / 100
 }
 
-// parallelism is what a group's share allows beyond one row group at a time.
+// parallelism says how much work one group may do concurrently, given its share of the CPUs and the memory.
 type parallelism struct {
 	workers     int64 // column chunks that are processed concurrently
-	workerBytes int64 // for the buffers of all workers, which reserve nothing
-	queueBytes  int64 // for further row groups
+	workerBytes int64 // memory for the buffers of all workers, which reserve nothing
+	queueBytes  int64 // memory beyond the group's reservation, for building several row groups at once
 }
 
-// parallelismFor divides the share of a group that has reserved the given live memory.
+// parallelismFor returns the number of workers and the extra memory for a group that has reserved the given live
+// memory.
+//
+// For example, four groups run on 8 CPUs, so each may have 2 * 8 / 4 = 4 workers. A group has reserved 216 MiB of its
+// share of 350. It may take 66% of the other 134, or 88 MiB, as queueBytes. That leaves 262 MiB as workerBytes, which
+// is enough for all four workers.
 func (r *Rewriter) parallelismFor(live int64) parallelism {
 	// Twice a fair part of the CPUs keeps them busy while other groups wait for the object store.
 	// A group with more than its share of the memory keeps others from running, and takes their CPUs.
@@ -61,16 +72,17 @@ func (r *Rewriter) parallelismFor(live int64) parallelism {
 	return p
 }
 
-// resourceShare holds the workers and the memory of a running group. It takes over what finished groups have left, and
-// keeps that until the group ends. Only its semaphores are safe for concurrent use.
+// resourceShare holds the workers and the memory of a running group. It starts with the group's reservation, and grows
+// as other groups finish and leave their shares unused. It returns nothing until the group ends. Only its semaphores
+// are safe for concurrent use.
 type resourceShare struct {
 	rewriter *Rewriter
-	base     groupMemory
+	base     groupMemory // the reservation with which the group started
 
-	workers *parallel.Semaphore
+	workers *parallel.Semaphore // column chunks that are processed concurrently
 	inputs  *parallel.Semaphore // bytes of loaded inputs
 	pages   *parallel.Semaphore // see column.Options.PageMemory
-	extra   int64               // live bytes beyond base
+	extra   int64               // live bytes that grow has reserved beyond base
 }
 
 // newResourceShare returns the share of a group that has reserved base. The caller must call release.
@@ -83,7 +95,9 @@ func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
 	return s
 }
 
-// grow takes what has become available since the last call. It never waits, and groups that wait for memory go first.
+// grow gives the group more memory and workers if its share allows more than it has, as after other groups have
+// finished. Half of the new memory is for loaded inputs, and half for row groups being built. grow never waits: it does
+// nothing if the memory is not free, or if another group is waiting for memory.
 func (s *resourceShare) grow() {
 	p := s.rewriter.parallelismFor(s.base.total)
 	if p.queueBytes <= s.extra {
@@ -99,11 +113,13 @@ func (s *resourceShare) grow() {
 	s.pages.Grow(max(0, p.workerBytes-s.pages.Size()))
 }
 
-// outputBytes returns the limit for all row groups that are being built or wait to be written.
+// outputBytes returns the memory limit for all output row groups that are being built or wait to be written.
 func (s *resourceShare) outputBytes() int64 { return s.base.output + s.extraOutputBytes() }
 
+// extraOutputBytes returns the part of outputBytes that grow has added to the group's reservation.
 func (s *resourceShare) extraOutputBytes() int64 { return s.extra / 2 }
 
+// release returns the memory that grow has reserved. The group's initial reservation is released separately.
 func (s *resourceShare) release() {
 	if memory := s.rewriter.memory; memory != nil {
 		memory.Release(planner.WithGCHeadroom(s.extra))

@@ -18,16 +18,19 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// sizer estimates when an output is full, so that the outputs of a group have similar sizes. It relies on
-// the size of the inputs until the first row group is written, and on measurements afterward.
+// sizer estimates when an output file is full, so that the outputs of a group have similar sizes and no small file is
+// left at the end. It relies on the size of the inputs until the first row group is written, and on measurements
+// afterward. rowsLeftInFile has an example.
 type sizer struct {
 	target              planner.Target
-	rowsTotal           int64 // in all outputs
-	rowsDone, bytesDone int64
-	rowsEnd             int64 // the value of rowsDone at which the last output or the current partition ends
-	bytesPerRow         float64
+	rowsTotal           int64   // in all outputs
+	rowsDone, bytesDone int64   // written so far
+	rowsEnd             int64   // the value of rowsDone at which the last output or the current partition ends
+	bytesPerRow         float64 // estimated compressed size of an output row
 }
 
+// newSizer returns the sizer for the outputs of g. deleted must have a bitmap of deleted rows for each input path. The
+// first estimate of a row's size leaves out the footers, which make up much of a tiny file.
 func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.Bitmap) *sizer {
 	const footerBytes, footerBytesPerColumn = 400, 100 // low estimates
 	overhead := footerBytes + footerBytesPerColumn*int64(len(property.LeafFieldIDs(tbl.Schema().Fields())))
@@ -50,8 +53,13 @@ func (s *sizer) add(rows, bytes int64) {
 	s.bytesPerRow = float64(s.bytesDone) / float64(s.rowsDone)
 }
 
-// rowsLeftInFile estimates how many more rows belong in an output that has the given size. The last
-// output takes any number.
+// rowsLeftInFile estimates how many more rows belong in the open output file, which has size bytes so far. It divides
+// that file and all unwritten rows into equal files near the target size. The result is negative if the file is already
+// larger than that, and math.MaxInt64 for the last file, which takes all remaining rows.
+//
+// For example, the target size is 512 MiB, the open file has 400 MiB, and 819,200 rows of 1 KiB remain. The total of
+// 1,200 MiB makes two files of 600 MiB, so 204,800 more rows belong in the open file. If rows measure 1.25 KiB instead,
+// the total of 1,400 MiB makes three files of 467 MiB, and only 54,613 more rows do.
 func (s *sizer) rowsLeftInFile(size int64) int64 {
 	total := size + int64(float64(s.rowsEnd-s.rowsDone)*s.bytesPerRow)
 	outputs := int64(s.target.OutputCount(total))
@@ -65,7 +73,7 @@ func (s *sizer) rowsLeftInFile(size int64) int64 {
 type outputPosition struct {
 	sizer     sizer
 	size      int64 // of the open file; 0 if there is none
-	unwritten int64 // rows that follow those in the files
+	unwritten int64 // rows that are queued or buffered, and not yet in a file
 }
 
 // rows returns the number of rows that the writer has received.
@@ -74,15 +82,19 @@ func (p outputPosition) rows() int64 { return p.sizer.rowsDone + p.unwritten }
 // rowsLeft returns the number of rows that the writer has yet to receive.
 func (p outputPosition) rowsLeft() int64 { return p.sizer.rowsTotal - p.rows() }
 
+// rowsLeftInFile estimates how many more rows belong in the open file, after the queued and buffered rows.
 func (p outputPosition) rowsLeftInFile() int64 { return p.sizer.rowsLeftInFile(p.size) - p.unwritten }
 
-// isFull estimates whether most of the next rows belong in a new file, once the pending ones are written.
+// isFull estimates whether the open file should end before the next rows, because at least half of them belong in a new
+// file. next is their number. pending is the number of rows that precede them, but that the writer has not received
+// yet. A file without rows is never full.
 func (p outputPosition) isFull(pending, next int64) bool {
 	hasRows := p.size > 0 || p.unwritten+pending > 0
 	return hasRows && pending+next/2 >= p.rowsLeftInFile()
 }
 
-// isNearlyFull is like isFull, but does not keep a file open for the last twentieth of its rows.
+// isNearlyFull estimates whether the open file should end before another next rows are written. Unlike isFull, it is
+// also true if the file has room for only a twentieth more rows, which would make a small row group.
 func (p outputPosition) isNearlyFull(next int64) bool {
 	return p.isFull(0, max(next, (rowsIn(p.size, p.sizer.bytesPerRow)+p.unwritten)/10))
 }
@@ -90,24 +102,27 @@ func (p outputPosition) isNearlyFull(next int64) bool {
 // rowsIn estimates how many rows fit in the given compressed size. The result is at least 1.
 func rowsIn(bytes int64, bytesPerRow float64) int64 { return int64(max(1, float64(bytes)/bytesPerRow)) }
 
-// divideRoundingUp does not overflow, even if b is a table property set to the largest integer.
+// divideRoundingUp returns a divided by b, rounded up. It does not overflow, even if b is a table property set to the
+// largest integer.
 func divideRoundingUp(a, b int64) int64 { return a/b + min(1, a%b) }
 
-// How much larger than its inputs the pages of a group may be. Reordering rows breaks up runs of equal values.
+// The pages of a group's outputs may be maxPackedGrowth times as large as its inputs, plus growthSlackBytes. If the
+// rows are reordered, the factor is maxReorderedGrowth, because reordering breaks up runs of equal values.
 const (
 	maxPackedGrowth    = 4
 	maxReorderedGrowth = 10
 	growthSlackBytes   = 4 << 20
 )
 
-// growthLimit keeps a rewrite from making a table much larger. Both the compressed and the uncompressed
-// size must exceed it, because the table's codec explains the growth of only one.
+// growthLimit fails a group whose outputs become many times larger than its inputs, so that a rewrite cannot bloat a
+// table. Both the compressed and the uncompressed size must exceed the limit, because a change of codec explains the
+// growth of only one.
 type growthLimit struct {
-	factor               int64 // 0 if the table's settings explain any growth
-	input                int64
+	factor               int64        // the growth allowed; 0 if the table's settings explain any growth
+	input                int64        // size of the input files
 	inputUncompressed    atomic.Int64 // of the row groups that have been read
 	expandsDeltas        atomic.Bool  // see splice.RowGroup.ExpandsDeltas
-	output, uncompressed int64
+	output, uncompressed int64        // page bytes written, compressed and uncompressed
 }
 
 func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
@@ -121,7 +136,9 @@ func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {
 	}
 }
 
-// restrictsDictionaries reports whether a table asks for less dictionary encoding than the defaults give.
+// restrictsDictionaries reports whether table properties allow less dictionary encoding than the defaults do, so that
+// outputs may legitimately be far larger than their inputs. They do if they turn off dictionaries for any column, or
+// limit row groups to few rows, since each row group repeats the dictionary.
 func restrictsDictionaries(props iceberg.Properties) bool {
 	for key := range props {
 		if (key == property.DictEnabledKey || strings.HasPrefix(key, property.DictColumnPrefix)) && !property.Bool(props, key, true) {
@@ -131,7 +148,8 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 	return props.GetInt(table.ParquetRowGroupLimitKey, lookupRowGroupRows) < lookupRowGroupRows
 }
 
-// addInput counts a row group that was read for outputs with the options o. It may be called concurrently with add.
+// addInput counts an input row group toward the size with which the outputs are compared. o are the writer options. If
+// they make a column of rg lose a delta encoding, any growth is allowed. addInput may be called concurrently with add.
 func (l *growthLimit) addInput(rg splice.RowGroup, o *splice.Options) {
 	l.inputUncompressed.Add(rg.UncompressedBytes())
 	if rg.ExpandsDeltas(o) {
@@ -139,7 +157,8 @@ func (l *growthLimit) addInput(rg splice.RowGroup, o *splice.Options) {
 	}
 }
 
-// add counts a row group that is about to be written. The error wraps datafile.ErrUnsupported.
+// add counts an output row group that is about to be written. If the outputs have now grown beyond the limit, it
+// returns an error that wraps datafile.ErrUnsupported.
 func (l *growthLimit) add(built *splice.Built) error {
 	l.output += built.PageBytes
 	l.uncompressed += built.UncompressedBytes

@@ -17,21 +17,23 @@ import (
 	"compactor/internal/parallel"
 )
 
-// unusedDeleteFinder finds the delete files that a rewrite makes obsolete.
+// unusedDeleteFinder finds the delete files that a commit can remove, because they apply to no data file that remains.
+// A mistake would restore deleted rows, so it also checks such a list in a second way.
 type unusedDeleteFinder struct {
-	live           *snapshot.Snapshot
-	rewritten      map[string]bool // data files that were rewritten
-	outputSequence int64           // data sequence number of the outputs
+	live           *snapshot.Snapshot // the snapshot that the commit builds on
+	rewritten      map[string]bool    // paths of the data files that the commit replaces
+	outputSequence int64              // data sequence number of the outputs
 	storage        iceio.IO
 }
 
-// find returns the deletes that applied only to rewritten files, or to no file at all. No existing
-// position delete references an output, so the outputs need only the equality deletes above their
-// data sequence number.
+// find returns the delete files that applied only to rewritten files, or to no file at all. No existing position delete
+// references an output, so the outputs need only the equality deletes above their data sequence number.
 //
-// A partition-scoped position delete file formally applies to the whole partition. find reads it and
-// keeps it if it references any remaining data file, because removing it would restore rows.
+// A partition-scoped position delete file formally applies to the whole partition. find reads it and keeps it if it
+// references any remaining data file, because removing it would restore rows.
 func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error) {
+	// Determine from the manifests which deletes apply to a rewritten file (touched), and which a remaining file
+	// certainly needs.
 	touched := make(map[*snapshot.Entry]bool)
 	needed := d.live.NeededEquality(func(data *snapshot.Entry) bool { return !d.rewritten[data.Path()] })
 	var replaced snapshot.EqualitySet
@@ -52,11 +54,13 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 		}
 	}
 
+	// Equality deletes that are newer than the outputs were not applied by the rewrite, and must stay for the outputs.
 	for _, e := range replaced.All() {
 		touched[e] = true
 		needed[e] = needed[e] || e.Sequence > d.outputSequence
 	}
 
+	// For a partition-scoped position delete file, only its contents show whether it is still needed.
 	var obsolete []*snapshot.Entry
 	for _, e := range d.live.Deletes.All {
 		if !touched[e] || needed[e] {
@@ -75,7 +79,9 @@ func (d unusedDeleteFinder) find(ctx context.Context) ([]iceberg.DataFile, error
 	return unused, d.check(ctx, unused)
 }
 
-// check cross-checks find: no delete in unused may apply to a remaining data file.
+// check confirms that no delete file in unused applies to a data file that remains, so that removing them restores no
+// row. It starts from each data file, and does not rely on how unused was computed. If a delete file is still needed,
+// the error wraps outcome.ErrIntegrity.
 func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile) error {
 	removed := newFileSet(unused)
 	var newestRemoved int64
@@ -94,6 +100,7 @@ func (d unusedDeleteFinder) check(ctx context.Context, unused []iceberg.DataFile
 			return err
 		}
 		for _, e := range applied.Equality {
+			// The deletes are in sequence number order, so none of the rest is removed.
 			if e.Sequence > newestRemoved {
 				break
 			}
@@ -125,9 +132,10 @@ func newFileSet(files []iceberg.DataFile) map[iceberg.DataFile]bool {
 	return set
 }
 
-// checkUnknownPaths examines paths in the removed deletes that match no live data file. If a live
-// file has a nearly identical path and does not exist, its manifest entry is probably corrupt and the
-// deletes are still needed.
+// checkUnknownPaths guards against removing position deletes that look unused only because a manifest is corrupt. It
+// collects the paths that the delete files in removed reference, and that match no live data file. If a live data file
+// differs from such a path in one byte and does not exist, its manifest entry is probably corrupt. The deletes are then
+// still needed, and the error wraps outcome.ErrIntegrity.
 func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[iceberg.DataFile]bool) error {
 	var remaining, unknown []string
 	for _, data := range d.live.Data {
@@ -161,6 +169,7 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		return err
 	}
 
+	// If the partition is too large to be planned at once, compare with its data files outside this snapshot too.
 	check := func(live []string) error { return manifest.CheckCorruptPaths(ctx, d.storage, live, unknown) }
 	if err = check(remaining); err == nil && len(unknown) > 0 {
 		err = d.live.VisitOtherSlices(ctx, check)

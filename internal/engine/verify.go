@@ -22,14 +22,16 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// auditor opens the files of a table with package audit.
+// auditor reads the files of a table for the checks of a rewrite. It uses package audit, a Parquet reader that shares
+// no code with the writer, so that it does not repeat the writer's bugs.
 type auditor struct {
 	tbl     *table.Table
 	storage iceio.IO
 	opts    audit.Options
 }
 
-// newAuditor returns an auditor that rejects any buffer above the memory limit.
+// newAuditor returns an auditor for the files of src. A read fails if it needs a single buffer that is larger than r's
+// memory limit.
 func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor, error) {
 	limit := max(r.opts.Memory, 2*r.groupShare())
 	reserve := func(bytes int64) (func(), error) {
@@ -43,7 +45,8 @@ func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor
 	return auditor{tbl: src.Table, storage: storage, opts: o}, err
 }
 
-// open calls use with a data or equality delete file and its entry. The error names the file.
+// open opens the data or equality delete file f, calls use with the file and its manifest entry, and closes the file.
+// An error names the file.
 func (a auditor) open(f snapshot.File, use func(*audit.File, audit.Entry) error) error {
 	e := audit.Entry{File: f.Data, FirstRowID: f.FirstRowID, Sequence: f.SequenceNumber}
 	if f.Data.ContentType() == iceberg.EntryContentData {
@@ -63,10 +66,10 @@ func (a auditor) open(f snapshot.File, use func(*audit.File, audit.Entry) error)
 	return nil
 }
 
-// Verify reads the inputs and outputs of each result with package audit. It compares a checksum of all
-// values, with deletes applied. Unless the rows were sorted, their order must match too. It also compares
-// each output with its manifest entry, its statistics, page indexes and Bloom filters, and its sort order.
-// Failed results are ignored.
+// Verify checks that the outputs of each result have the same rows as its inputs, with deletes applied. It reads both
+// with package audit, and compares a checksum of all values. Unless the rows were sorted, their order must match too.
+// It also compares each output with its manifest entry, its statistics, page indexes and Bloom filters, and its sort
+// order. Failed results are ignored.
 //
 // The error wraps outcome.ErrIntegrity after a mismatch. Verify writes nothing.
 func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Result) error {
@@ -86,7 +89,8 @@ func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Resul
 	})
 }
 
-// verifyGroup verifies one result. deleted is the result of auditDeletedRows, or nil if that has not run.
+// verifyGroup does the work of Verify for one result. deleted has the deleted rows of its inputs, as auditDeletedRows
+// returns them. If it is nil, verifyGroup finds those rows itself.
 func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, deleted map[string]*deletefile.Bitmap) (err error) {
 	defer func() {
 		if err != nil {
@@ -103,7 +107,8 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 		a.opts.Schema = iceberg.SchemaWithRowLineage(a.opts.Schema)
 	}
 
-	// Each side needs one column chunk, which is at most a row group.
+	// The inputs and the outputs are read concurrently. Each needs memory for one column chunk, which is at most a row
+	// group.
 	least := largestRowGroup(res.Group) + max(defaultMaxRowGroupBytes, maxRowGroupBytes(a.tbl.Properties(), res.Group.Target()))
 	return r.withScanPool(ctx, 0, least, func(pool *parallel.Pool) error {
 		a.opts.Pool = pool
@@ -111,7 +116,9 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res Result, delet
 	})
 }
 
-// compareSides reads the inputs and the outputs concurrently.
+// compareSides computes the checksums of the inputs and the outputs of res concurrently, and checks the outputs against
+// their metadata. deleted has the input rows to leave out, by path. After a mismatch, the error wraps
+// outcome.ErrIntegrity.
 func (a auditor) compareSides(ctx context.Context, res Result, deleted map[string]*deletefile.Bitmap) error {
 	before := audit.Checksum{Ordered: res.ordered}
 	after := audit.Checksum{Ordered: res.ordered}
@@ -133,6 +140,7 @@ func (a auditor) compareSides(ctx context.Context, res Result, deleted map[strin
 	return nil
 }
 
+// sumInputs adds the rows of g's files to the checksum sum, except for those in deleted.
 func (a auditor) sumInputs(ctx context.Context, g planner.Group, deleted map[string]*deletefile.Bitmap, sum *audit.Checksum) error {
 	err := a.sumFiles(ctx, g.Files, deleted, sum, func(ctx context.Context, file *audit.File, e audit.Entry, part *audit.Checksum) error {
 		return file.AddRows(ctx, e, part)
@@ -143,7 +151,9 @@ func (a auditor) sumInputs(ctx context.Context, g planner.Group, deleted map[str
 	return nil
 }
 
-// sumFiles calls add for several files at once, and appends their checksums to sum in the order of the files.
+// sumFiles adds the rows of files to the checksum sum. It opens several files at once, and calls add to compute the
+// checksum of each, with an entry that excludes the file's rows in deleted. The checksums are combined in the order of
+// files.
 func (a auditor) sumFiles(
 	ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap, sum *audit.Checksum,
 	add func(context.Context, *audit.File, audit.Entry, *audit.Checksum) error,
@@ -162,7 +172,8 @@ func (a auditor) sumFiles(
 	return err
 }
 
-// checkOutputs compares the outputs with their metadata, and adds their rows to sum.
+// checkOutputs compares the outputs of res with their metadata, and adds their rows to the checksum sum. It leaves out
+// the rows that a rebase has deleted through res.Deletes.
 func (a auditor) checkOutputs(ctx context.Context, res Result, sum *audit.Checksum) error {
 	var outputs []snapshot.File
 	for _, df := range res.Outputs {
@@ -193,6 +204,8 @@ func (a auditor) checkOutputs(ctx context.Context, res Result, sum *audit.Checks
 	return nil
 }
 
+// checkOutput reads one output file, adds its rows to sum, and compares the file with its manifest entry e and its own
+// metadata. If the file is corrupt or contradicts them, the error wraps outcome.ErrIntegrity.
 func checkOutput(ctx context.Context, file *audit.File, e audit.Entry, sum *audit.Checksum) error {
 	switch report, err := file.Check(ctx, e, sum); {
 	case errors.Is(err, audit.ErrCorrupt): // The table is intact, so the class must not suggest otherwise.

@@ -14,11 +14,12 @@ import (
 	"compactor/internal/parquet/schema"
 )
 
-// GeospatialMetadata returns the footer entries that iceberg-go needs to read geometry and geography columns,
-// which it recognizes only by a stored Arrow schema. output has the fields of stored.
+// GeospatialMetadata returns the footer entries that iceberg-go needs to read geometry and geography columns, which it
+// recognizes only by a stored Arrow schema. stored is the Iceberg schema of the file being written, and output is the
+// corresponding Parquet schema.
 //
-// Some readers trust that schema more than the Parquet schema. It is therefore omitted unless it is needed,
-// and for shredded variants, which it would not describe.
+// Some readers trust the Arrow schema more than the Parquet schema. The result is therefore nil if the file has no
+// geospatial column, or if it has a shredded variant, which the Arrow schema would not describe.
 func GeospatialMetadata(tbl *table.Table, stored *iceberg.Schema, output *schema.Schema) ([]parquet.KeyValue, error) {
 	isGeospatial := func(e parquet.SchemaElement) bool {
 		return e.Logical.Kind == parquet.LogicalGeometry || e.Logical.Kind == parquet.LogicalGeography

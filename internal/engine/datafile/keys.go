@@ -13,9 +13,12 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// KeySchema returns a schema with only the key columns of equality deletes. The specification requires
-// that dropped columns still apply, so each of those has the last type that it had. The error wraps
-// ErrUnsupported unless ids are valid keys.
+// KeySchema returns a schema with only the key columns of an equality delete file, whose equality field IDs are ids. It
+// is used to read the keys from both delete files and data files.
+//
+// The specification requires that deletes still apply after a key column is dropped. Such a column is taken from the
+// newest schema that has it. The error wraps ErrUnsupported if ids is empty, or if an ID is not that of a primitive
+// column outside lists and maps.
 func KeySchema(tbl *table.Table, ids []int) (*iceberg.Schema, error) {
 	if len(ids) == 0 {
 		return nil, fmt.Errorf("%w: its manifest entry lists no key columns", ErrUnsupported)
@@ -42,8 +45,10 @@ func KeySchema(tbl *table.Table, ids []int) (*iceberg.Schema, error) {
 	return iceberg.NewSchema(current.ID, selectFields(fields, ids)...), nil
 }
 
-// CheckStoresKeys returns ErrUnsupported unless an equality delete file stores all of the columns that it
-// was opened for, in a type on whose values readers agree.
+// CheckStoresKeys checks that an equality delete file, opened with its [KeySchema], stores every key column. A missing
+// column would be read as null or as its default, and would match the wrong rows. A timestamp key must not be stored
+// more precisely than the table's type, as with INT96, because readers disagree on such values. The error wraps
+// ErrUnsupported.
 func CheckStoresKeys(file *splice.File) error {
 	for i, c := range file.Schema.Columns() {
 		switch origin := file.Origin(i); {
@@ -56,13 +61,16 @@ func CheckStoresKeys(file *splice.File) error {
 	return nil
 }
 
-// isKey reports whether the result of rowsort.FieldPath leads to a field whose values can be compared.
+// isKey reports whether a field can be a key of equality deletes, which requires a type whose values can be compared.
+// path is the result of rowsort.FieldPath: the enclosing structs and then the field, or nil if the field was not found.
 func isKey(path []iceberg.NestedField) bool {
 	return path != nil && rowsort.IsSortable(path[len(path)-1].Type)
 }
 
-// restoreField returns fields with the missing parts of a path from an older schema. Those parts are
-// optional, because newer files lack them, and renamed, because their names may have been reused.
+// restoreField returns a copy of fields to which a dropped key column has been added again. path comes from an older
+// schema, and lists the structs that enclose the column and then the column. Each element of path that fields lacks is
+// added. It becomes optional, because newer files lack it, and gets a new name, because the old name may have been
+// reused.
 func restoreField(fields, path []iceberg.NestedField) []iceberg.NestedField {
 	fields = slices.Clone(fields)
 	i := slices.IndexFunc(fields, func(f iceberg.NestedField) bool { return f.ID == path[0].ID })

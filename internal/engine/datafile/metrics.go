@@ -15,19 +15,21 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// Output holds the attributes of a written file that its metrics do not have.
+// Output holds what NewDataFile needs to know about a written file besides its metrics: where the file belongs in the
+// table, and which metrics to record.
 type Output struct {
 	Path        string
 	Spec        iceberg.PartitionSpec
-	Partition   map[int]any
+	Partition   map[int]any // values by partition field ID
 	SortOrderID int
-	// Modes has the metrics mode of each field, by ID. Other fields have DefaultMode.
+	// Modes has the Iceberg metrics mode of each field by ID, such as "counts" or "truncate(16)". Other fields have
+	// DefaultMode.
 	Modes       map[int]string
 	DefaultMode string
 }
 
-// NewDataFile returns the manifest entry of a data or equality delete file. Like Iceberg Java, it records
-// no bounds for fields inside lists and maps.
+// NewDataFile returns the description of a written data file for its manifest entry. It records those of the metrics m
+// that each column's metrics mode allows. Like Iceberg Java, it records no bounds for fields inside lists and maps.
 func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
 	sizes := map[int]int64{}
 	values := map[int]int64{}
@@ -76,8 +78,8 @@ func NewDataFile(o Output, m splice.Metrics) (iceberg.DataFile, error) {
 		LowerBoundValues(lower).UpperBoundValues(upper).SplitOffsets(m.SplitOffsets).SortOrderID(o.SortOrderID).Build(), nil
 }
 
-// bounds returns the serialized bounds of a column, each of which may be nil. Strings and binary values are
-// truncated to the given length, unless that is 0.
+// bounds returns the lower and upper bound of a column as a manifest stores them. A bound is nil if it must be omitted.
+// Strings and binary values are truncated to the given length, unless that is 0.
 func bounds(c splice.ColumnMetrics, length int) (lower, upper []byte) {
 	if box := c.Box; box.HasPoints && !box.Unknown {
 		return encodePoint(box.MinX, box.MinY), encodePoint(box.MaxX, box.MaxY)
@@ -88,7 +90,9 @@ func bounds(c splice.ColumnMetrics, length int) (lower, upper []byte) {
 	return adjustBounds(c.Type, c.AppendSerialized([]byte{}, c.Min), c.AppendSerialized([]byte{}, c.Max), length)
 }
 
-// adjustBounds truncates or drops bounds as their type requires. It may modify upper.
+// adjustBounds prepares the serialized minimum and maximum of a column of type t for a manifest. It truncates strings
+// and binary values to the given length, unless that is 0. It returns nil for a bound that readers would misinterpret,
+// or that cannot be truncated. It may modify upper.
 func adjustBounds(t iceberg.Type, lower, upper []byte, length int) (_, _ []byte) {
 	switch t.(type) {
 	case iceberg.UUIDType:
@@ -103,11 +107,12 @@ func adjustBounds(t iceberg.Type, lower, upper []byte, length int) (_, _ []byte)
 	return lower, upper
 }
 
-// variantBounds returns the bounds of a shredded variant, given the metrics from its first column on. As in
-// Iceberg Java, a field has bounds only if its typed column holds all of its values, and none is NaN.
+// variantBounds returns the manifest bounds of a shredded variant column, each of which is a variant object with a
+// value per shredded field. columns has the metrics of the file's Parquet columns, starting with the variant's first.
+// As in Iceberg Java, a field has bounds only if its typed column holds all of its values, and none is NaN.
 //
-// If no field qualifies, the bounds are empty objects. Once a table no longer requests shredding, Spark
-// recognizes a shredded file only by its bounds, and fails to read it without them.
+// If no field qualifies, the bounds are empty objects. Once a table no longer requests shredding, Spark recognizes a
+// shredded file only by its bounds, and fails to read it without them.
 func variantBounds(layout *shredding.Layout, columns []splice.ColumnMetrics, length int) (lower, upper []byte, err error) {
 	var lows, highs []shredding.Bound
 	for _, f := range layout.Fields() {
@@ -132,7 +137,8 @@ func variantBounds(layout *shredding.Layout, columns []splice.ColumnMetrics, len
 	return lower, upper, err
 }
 
-// byteType returns the Iceberg type of a column of strings, UUIDs or binary values, and otherwise nil.
+// byteType returns the Iceberg type of a Parquet column of strings, UUIDs or binary values, whose bounds adjustBounds
+// may have to change. It returns nil for any other column.
 func byteType(leaf *parquet.Node) iceberg.Type {
 	switch kind := leaf.Logical.Kind; {
 	case kind == parquet.LogicalString:
@@ -145,11 +151,14 @@ func byteType(leaf *parquet.Node) iceberg.Type {
 	return nil
 }
 
+// encodePoint serializes a corner of a bounding box as the bound of a geometry or geography column.
 func encodePoint(x, y float64) []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, math.Float64bits(x)), math.Float64bits(y))
 }
 
-// truncateStrings counts characters. It drops bounds that are not UTF-8, which Iceberg Java cannot decode.
+// truncateStrings shortens string bounds to length characters, unless length is 0. A shortened upper bound is
+// incremented so that it remains a bound: with a length of 3, "apple" and "melon" become "app" and "mem". Both results
+// are nil if either bound is not UTF-8, which Iceberg Java cannot decode.
 func truncateStrings(lower, upper []byte, length int) (_, _ []byte) {
 	if !utf8.Valid(lower) || !utf8.Valid(upper) {
 		return nil, nil
@@ -171,6 +180,8 @@ func truncateStrings(lower, upper []byte, length int) (_, _ []byte) {
 	return prefix(lower), upper
 }
 
+// truncateBinary shortens binary bounds to length bytes, unless length is 0. A shortened upper bound is incremented in
+// place so that it remains a bound. It is nil if that is impossible, because all of its bytes are 0xff.
 func truncateBinary(lower, upper []byte, length int) (_, _ []byte) {
 	if length == 0 {
 		return lower, upper

@@ -28,20 +28,25 @@ const (
 	// smallPageBytes is the compressed size below which pages are merged. Readers pay a fixed cost for
 	// each page, which dominates the scan of smaller ones.
 	smallPageBytes = 16 << 10
-	// defaultZstdLevel is the fastest level. It is as good as Java's level 3 for many columns, but not for text,
-	// which gets a higher level unless the table sets one.
+	// defaultZstdLevel is the zstd level that columns start with unless the table sets one. It is the fastest level,
+	// and as good as Iceberg Java's level 3 for many columns. Columns that gain from a higher level, such as text, get
+	// that level instead.
 	defaultZstdLevel = 1
 
+	// defaultBloomRate is the false positive rate of a Bloom filter unless the table sets one.
 	defaultBloomRate = 0.01
-	maxBloomBytes    = 128 << 20
+	// maxBloomBytes limits the size of a Bloom filter, whatever the table allows.
+	maxBloomBytes = 128 << 20
 )
 
+// codecs has the codecs that compactor can write, by their names in table properties.
 var codecs = map[string]parquet.Codec{
 	"uncompressed": parquet.Uncompressed, "snappy": parquet.Snappy, "gzip": parquet.Gzip,
 	"brotli": parquet.Brotli, "zstd": parquet.Zstd, "lz4_raw": parquet.LZ4Raw,
 }
 
-// BaseOptions returns the writer options that do not depend on a schema. The codec pools are new.
+// BaseOptions translates table properties to the Parquet writer options that do not depend on a schema, such as the
+// codec and the page size. Each call creates new codec pools. It returns an error if compactor cannot write the codec.
 func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	codec, known := codecs[property.CodecName(props)]
 	if !known { // Planning skips such a table.
@@ -70,7 +75,9 @@ func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	}, nil
 }
 
-// WriterOptions returns the writer options for a table's data files, whose fields are those of stored.
+// WriterOptions returns the Parquet writer options for the data files of tbl: [BaseOptions], the table's schema for the
+// footer, and each column's settings for dictionaries and Bloom filters. stored is the table's schema with the column
+// names that files use.
 func WriterOptions(tbl *table.Table, stored *iceberg.Schema) (splice.Options, error) {
 	props := tbl.Properties()
 	sc := tbl.Schema()
@@ -97,8 +104,9 @@ func WriterOptions(tbl *table.Table, stored *iceberg.Schema) (splice.Options, er
 	return o, nil
 }
 
-// columnNames returns the names by which properties can refer to a column: the field's, the short form
-// without "element" or "value", and the Parquet path.
+// columnNames returns the names by which a per-column table property can refer to c, in order of precedence. They are
+// the field's full name in sc, which is name, the short form without "element" or "value", and the Parquet path. The
+// last two are left out if they are the name of another field.
 func columnNames(sc *iceberg.Schema, c schema.Column, name string) []string {
 	names := []string{name}
 	short := strings.NewReplacer(".element.", ".", ".value.", ".").Replace(name)
@@ -110,6 +118,8 @@ func columnNames(sc *iceberg.Schema, c schema.Column, name string) []string {
 	return names
 }
 
+// fieldOptions returns the dictionary and Bloom filter settings of one column. names is the result of columnNames, and
+// the first name for which a property is set decides. noDictionary is the table's default.
 func fieldOptions(props iceberg.Properties, names []string, noDictionary bool) splice.FieldOptions {
 	get := func(prefix string) (value string) {
 		for _, name := range names {
@@ -138,8 +148,9 @@ func fieldOptions(props iceberg.Properties, names []string, noDictionary bool) s
 	return o
 }
 
-// SortingColumns returns the leading identity keys of a sort order, which Parquet can record. It stops
-// at a floating-point key, because Parquet does not define the order of NaNs.
+// SortingColumns returns the sorting_columns for the footer of a file that is sorted by s. Parquet can record only
+// plain columns, so the list ends before the first key that has a transform. It also ends before a floating-point key,
+// because Parquet does not define the order of NaNs.
 func SortingColumns(s sortorder.Sorting, output *schema.Schema) (out []parquet.SortingColumn) {
 	for _, key := range s.Keys {
 		i := slices.IndexFunc(output.Columns(), func(c schema.Column) bool { return c.ID == key.FieldID })

@@ -42,21 +42,23 @@ func NewReader(tbl *table.Table, storage iceio.IO, sc *iceberg.Schema) *Reader {
 	}
 }
 
-// Keep sets what outputs adopt from the files. It applies to the files that are opened afterward, and must
-// not be called concurrently with other methods.
+// Keep selects what the output schema adopts from an input file, such as required columns and the shredding of
+// variants. It applies to the files that are opened afterward, and must not be called concurrently with other methods.
 func (r *Reader) Keep(k schema.Keep) {
 	r.resolver = &schema.Resolver{Schema: r.resolver.Schema, NameMapping: r.resolver.NameMapping, Keep: k}
 }
 
-// Field returns a Reader for one of the fields of r, with the same options.
+// Field returns a Reader that reads only the field with the given ID. It has the same Options as r.
 func (r *Reader) Field(id int) *Reader {
 	field := NewReader(r.tbl, r.storage, Select(r.resolver.Schema, []int{id}))
 	field.Options = r.Options
 	return field
 }
 
-// Parse reads the footer of the open file in, and checks it against its entry. If the file has at most
-// wholeBytes, Parse reads all of it, and the result does not need in.
+// Parse reads the footer of the open Parquet file in, and checks its row count against df, its manifest entry.
+//
+// If the file has at most wholeBytes, Parse reads all of it into memory and sets isWhole. The caller may then close in
+// at once. Otherwise in must stay open while the result is used.
 func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (file *splice.File, isWhole bool, err error) {
 	constants, err := r.constants(df)
 	if err != nil {
@@ -93,7 +95,8 @@ func (r *Reader) Parse(in iceio.File, df iceberg.DataFile, wholeBytes int64) (fi
 	return file, isWhole, nil
 }
 
-// constants returns the identity partition values of a data file, by source field ID.
+// constants returns the identity partition values of a data file, by source field ID. They stand in for columns that
+// the file does not store. The result is nil for a delete file.
 func (r *Reader) constants(df iceberg.DataFile) (map[int]any, error) {
 	if df.ContentType() != iceberg.EntryContentData {
 		return nil, nil
@@ -113,7 +116,8 @@ func (r *Reader) constants(df iceberg.DataFile) (map[int]any, error) {
 	return constants, nil
 }
 
-// Open calls use with a file, of which it has read only the footer. An error is a parquet.FileError.
+// Open opens the file that df describes, reads its footer, calls use, and closes the file. Any error, including that of
+// use, is a parquet.FileError with the file's path.
 func (r *Reader) Open(df iceberg.DataFile, use func(*splice.File) error) error {
 	in, err := r.storage.Open(df.FilePath())
 	if err == nil {
@@ -126,8 +130,9 @@ func (r *Reader) Open(df iceberg.DataFile, use func(*splice.File) error) error {
 	return parquet.InFile(df.FilePath(), err)
 }
 
-// Decode calls visit for consecutive batches of all rows of a file. There is a vector for each column of
-// Schema, which is valid only during the call. An error is a parquet.FileError.
+// Decode decodes all rows of a file, ignoring deletes, and passes them to visit in consecutive batches. visit receives
+// the number of rows and a vector of values for each column of [Reader.Schema]. The vectors are valid only during the
+// call. An error in the file or from visit is a parquet.FileError.
 func (r *Reader) Decode(ctx context.Context, df iceberg.DataFile, visit func(rows int, vectors []*column.Vector) error) error {
 	output, err := r.Schema()
 	if err != nil {
@@ -136,7 +141,8 @@ func (r *Reader) Decode(ctx context.Context, df iceberg.DataFile, visit func(row
 	return r.Open(df, func(file *splice.File) error { return file.Decode(ctx, output, r.Options, visit) })
 }
 
-// Schema returns the columns of the reader's fields, in their default representation.
+// Schema returns the Parquet columns that the reader's fields map to by default, regardless of how any file stores
+// them.
 func (r *Reader) Schema() (*schema.Schema, error) { return schema.New(r.resolver.Schema) }
 
 // Select returns the schema that has only the given fields of sc, and the structs that contain them.

@@ -51,14 +51,15 @@ const (
 type PartitionFile struct {
 	table.PartitionStatisticsFile
 
+	// Content is the encoded Parquet file, and Partitions is the number of its rows.
 	Content    []byte
 	Partitions int
 }
 
-// partitionRow is one row of the file. Its values are keyed by partition field ID.
+// partitionRow holds the statistics of one partition, which become one row of the partition statistics file.
 type partitionRow struct {
-	values map[int]any
-	counts [columnsEnd]int64 // by field ID; updatedSnapshotID is 0 if the snapshot has expired
+	values map[int]any       // partition values by partition field ID
+	counts [columnsEnd]int64 // the other columns by field ID; updatedSnapshotID is 0 if the snapshot has expired
 }
 
 // partitionCollector aggregates manifest entries by partition.
@@ -96,8 +97,9 @@ func NewPartitionFile(ctx context.Context, tbl *table.Table) (*PartitionFile, er
 	return out, nil
 }
 
-// partitionFields returns the fields of all specs whose source columns still exist. Names and types
-// come from the newest spec, except that a field replaced by a void transform keeps its earlier type.
+// partitionFields returns the unified partition type of a table: the fields of all its specs whose source columns still
+// exist, sorted by ID. Names and types come from the newest spec, except that a field replaced by a void transform
+// keeps its earlier type. The result is nil if there are only void fields.
 func partitionFields(meta table.Metadata) []iceberg.NestedField {
 	var out []iceberg.NestedField
 	void := make(map[int]bool)
@@ -133,7 +135,8 @@ func partitionFields(meta table.Metadata) []iceberg.NestedField {
 	return out
 }
 
-// add records a manifest entry. A deleted entry affects only the last-updated columns.
+// add counts a manifest entry toward the statistics of its partition. An entry with the status DELETED affects only the
+// last-updated columns. It is safe for concurrent use.
 func (p *partitionCollector) add(e iceberg.ManifestEntry) {
 	f := manifest.Canonical(e.DataFile())
 	var key strings.Builder
@@ -179,7 +182,7 @@ func (p *partitionCollector) add(e iceberg.ManifestEntry) {
 	}
 }
 
-// schema returns the file's schema. Delete counts are required from format version 3 on.
+// schema returns the schema of the partition statistics file. Delete counts are required from format version 3 on.
 func (p *partitionCollector) schema() *iceberg.Schema {
 	long := iceberg.PrimitiveTypes.Int64
 	integer := iceberg.PrimitiveTypes.Int32
@@ -204,7 +207,7 @@ func (p *partitionCollector) schema() *iceberg.Schema {
 	return iceberg.NewSchema(0, fields...)
 }
 
-// encode returns the Parquet file, sorted by partition with nulls first.
+// encode returns the collected statistics as a Parquet file, sorted by partition with nulls first.
 func (p *partitionCollector) encode() ([]byte, error) {
 	sc := p.schema()
 	arrowSchema, err := table.SchemaToArrowSchemaWithOptions(sc, table.ArrowSchemaOptions{IncludeFieldIDs: true})
@@ -233,6 +236,7 @@ func (p *partitionCollector) encode() ([]byte, error) {
 	return out.Bytes(), nil
 }
 
+// compare orders rows by their partition values, and then by spec ID.
 func (p *partitionCollector) compare(a, b *partitionRow) int {
 	for _, f := range p.fields {
 		if c := scalar.CompareValues(a.values[f.ID], b.values[f.ID]); c != 0 {
@@ -242,6 +246,7 @@ func (p *partitionCollector) compare(a, b *partitionRow) int {
 	return cmp.Compare(a.counts[specID], b.counts[specID])
 }
 
+// appendRow appends row to b. columns are the fields of the file's schema, of which the first is the partition.
 func (p *partitionCollector) appendRow(b *array.RecordBuilder, columns []iceberg.NestedField, row *partitionRow) error {
 	tuple := b.Field(0).(*array.StructBuilder)
 	tuple.Append(true)

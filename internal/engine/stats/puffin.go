@@ -103,15 +103,20 @@ func (f *File) addBlob(w *puffin.Writer, snapshot table.Snapshot, c Column) erro
 	return err //nolint:wrapcheck // Wrapped by NewFile.
 }
 
-// Distinct returns a column's distinct value count and whether file records it.
+// Distinct returns the distinct value count that file records for the column with the given field ID, and whether it
+// records one.
 func Distinct(file table.StatisticsFile, id int) (int64, bool) {
 	n, err := strconv.ParseInt(blobProperties(file, id)[ndvProperty], 10, 64)
 	return n, err == nil
 }
 
-// TypeOf returns a column's type at the time it was counted, or "" if compactor did not count it.
+// TypeOf returns the type that the column with the given field ID had when compactor counted it for file, or "" if
+// compactor did not count it. The caller uses it to detect a type promotion, after which the same value can hash
+// differently.
 func TypeOf(file table.StatisticsFile, id int) string { return blobProperties(file, id)[typeProperty] }
 
+// blobProperties returns the properties of the theta sketch that file has for the given field ID, or nil if it has
+// none.
 func blobProperties(file table.StatisticsFile, id int) map[string]string {
 	for _, b := range file.BlobMetadata {
 		if b.Type == table.BlobTypeApacheDatasketchesThetaV1 && slices.Equal(b.Fields, []int32{int32(id)}) {

@@ -37,8 +37,9 @@ type tailStorage interface {
 	OpenTail(path string, size int64) (icebergio.File, string, error)
 }
 
-// Columns returns the top-level columns named in list, in the syntax of rowsort.ParseNames. An empty
-// list selects all primitive columns except variant and geospatial columns.
+// Columns returns the columns of sc whose distinct values are counted. list names top-level columns in the syntax of
+// rowsort.ParseNames, and an unknown or unsupported column is an error. An empty list selects all top-level primitive
+// columns except variant and geospatial columns.
 func Columns(sc *iceberg.Schema, list string) ([]iceberg.NestedField, error) {
 	out := slices.DeleteFunc(sc.Fields(), func(f iceberg.NestedField) bool { return !rowsort.IsSortable(f.Type) })
 	if list == "" {
@@ -64,7 +65,7 @@ func Columns(sc *iceberg.Schema, list string) ([]iceberg.NestedField, error) {
 	return slices.DeleteFunc(out, func(f iceberg.NestedField) bool { return !chosen[f.ID] }), nil
 }
 
-// Column is a column with the sketch of its values.
+// Column is a column of the table with a theta sketch, from which the number of its distinct values is estimated.
 type Column struct {
 	ID     int
 	Name   string
@@ -100,9 +101,9 @@ type sketchCollector struct {
 	stats  ReadStats
 }
 
-// Read counts the distinct values of fields in data files, in bounded memory. The result does not
-// depend on the order of files or rows. Read does not modify the table and is safe to retry. An
-// error names the file, and wraps datafile.ErrUnsupported for an unsupported format or column.
+// Read counts the distinct values of fields in data files, in bounded memory, and returns a Column for each field. The
+// result does not depend on the order of files or rows. Read does not modify the table and is safe to retry. An error
+// names the file, and wraps datafile.ErrUnsupported for an unsupported format or column.
 func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, fields []iceberg.NestedField, o Options) ([]Column, ReadStats, error) {
 	storage, err := tbl.FS(ctx)
 	if err != nil {
@@ -117,6 +118,7 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 		return nil, ReadStats{}, errors.New("open table storage: the FileIO does not implement OpenTail")
 	}
 
+	// Each column has a union of sketches, which starts with the sketch of the files that were counted earlier.
 	for _, f := range fields {
 		u, err := theta.NewUnion()
 		if initial := o.InitialSketches[f.ID]; err == nil && initial != nil {
@@ -128,6 +130,7 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 		c.unions = append(c.unions, u)
 	}
 
+	// Download small files whole and ahead of time. Of the others, only the footer and the columns are fetched.
 	var small []tableio.File
 	for _, f := range files {
 		if f.FileSizeBytes() <= maxSmallFileBytes {
@@ -162,6 +165,8 @@ func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, field
 	return out, c.stats, nil
 }
 
+// countFile opens the data file f and adds its values to the sketches. If the file is unsupported or needs too much
+// memory, the error wraps datafile.ErrUnsupported.
 func (c *sketchCollector) countFile(ctx context.Context, f iceberg.DataFile) error {
 	if f.FileFormat() != iceberg.ParquetFile {
 		return fmt.Errorf("%w: its format is %s", datafile.ErrUnsupported, f.FileFormat())
@@ -223,6 +228,8 @@ func (c *sketchCollector) finishFile() int {
 	return c.stats.Files
 }
 
+// merge adds one file's sketch to the union for c.fields[field]. decoded is the number of column chunks whose data
+// pages were decoded for the sketch.
 func (c *sketchCollector) merge(field int, sketch theta.Sketch, decoded int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
