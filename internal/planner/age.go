@@ -17,31 +17,36 @@ import (
 //
 // docs/adr/0043-old-files-take-fewer-deletes.md derives the constants.
 const (
-	// maxDeleteAge is the product of the ratio and the age at which a file is rewritten.
+	// maxDeleteAge is the threshold for a data file's age multiplied by its ratio of deleted rows. A file that reaches
+	// the threshold is rewritten, such as a file that is 70 days old and has 10% of its rows deleted.
 	maxDeleteAge = 7 * 24 * time.Hour
-	// minAgedDeleteRatio is the ratio below which no age justifies a rewrite.
+	// minAgedDeleteRatio is the lowest ratio of deleted rows for which a data file is rewritten, however old it is.
 	minAgedDeleteRatio = 0.02
 )
 
-// agedDeletesNote explains the rewrites that only the age of the files justifies.
+// agedDeletesNote tells the user why files with few deleted rows are rewritten. A plan has this note if it selects a
+// file only because the file is old.
 const agedDeletesNote = "old files are rewritten with fewer deleted rows: 10% after ten weeks, and 2% after a year; " +
 	"a compact.delete_ratio_threshold above 0.3 turns that off"
 
-// fileAges tells how old the data files of a snapshot are at least.
+// fileAges provides a lower bound on the age of each data file, for the rule that rewrites old files with few deleted
+// rows.
 //
-// The table's metadata has a file's age only until the snapshot that added the file expires, which is usually long before
-// the age matters. The object store has it too, but the planner does no I/O. fileAges therefore collects the files whose exact age
-// could change the plan; see [Plan.Undated]. Until the caller supplies that age, a file counts as young.
+// The table's metadata has a file's age only until the snapshot that added the file expires, which is usually long
+// before the age matters. The object store has the age too, but the planner does no I/O. fileAges therefore collects
+// the files whose exact age could change the plan; see [Plan.Undated]. Until the caller supplies that age, the lower
+// bound counts.
 type fileAges struct {
 	now      time.Time
-	addedBy  func(*snapshot.Entry) (latest time.Time, isExact bool)
-	modified map[string]time.Time // see Request.Modified
+	addedBy  func(*snapshot.Entry) (latest time.Time, isExact bool) // see snapshot.AddedBy
+	modified map[string]time.Time                                   // see Request.Modified
 
-	undated      map[*snapshot.Entry]bool
-	highestRatio float64 // of deleted rows, in the files that are still too young for a rewrite
+	undated      map[*snapshot.Entry]bool // files whose exact age is unknown and could justify a rewrite
+	highestRatio float64                  // the highest ratio of deleted rows in files that are too young for a rewrite
 }
 
-// of returns the lowest age that a file can have, and whether there is nothing more to learn about it.
+// of returns a lower bound on the age of a data file. isKnown is false if asking the object store for the file's
+// modification time could still reveal a higher age.
 func (a *fileAges) of(e *snapshot.Entry) (age time.Duration, isKnown bool) {
 	addedBy, isExact := a.addedBy(e)
 	modified, wasLookedUp := a.modified[e.Path()]
@@ -53,8 +58,12 @@ func (a *fileAges) of(e *snapshot.Entry) (age time.Duration, isKnown bool) {
 	return age, isExact || wasLookedUp
 }
 
-// justifyRewrite reports whether files are old enough to be rewritten for the given ratio of deleted rows among them.
-// The age of several files is their mean age, weighted by rows.
+// justifyRewrite reports whether files are old enough to be rewritten, given the ratio of deleted rows among them. If
+// they are not, it remembers the files whose exact age is unknown, for [Plan.Undated].
+//
+// The age of several files is their mean age, weighted by rows. For example, 3 million rows that are 100 days old and 1
+// million rows that are 20 days old have a mean age of 80 days. A ratio of 10% then gives 8 days, which reaches the
+// maxDeleteAge of 7 days. A ratio of 8% gives 6.4 days, so the files stay.
 func (a *fileAges) justifyRewrite(ratio float64, files ...*snapshot.Entry) bool {
 	if ratio < minAgedDeleteRatio {
 		return false
@@ -84,7 +93,8 @@ func (a *fileAges) justifyRewrite(ratio float64, files ...*snapshot.Entry) bool 
 // Undated returns the data files that might be rewritten for their deletes if their age were known. The caller should
 // add their modification times to Request.Modified and plan again.
 //
-// A partial snapshot has none, so that frequent runs make no such requests. The daily full plan finds these files.
+// Each modification time costs a request to the object store. Undated therefore returns nil for a plan that skipped
+// manifests, as frequent runs do. The daily plan of the whole table finds these files.
 func (p *Plan) Undated() []*snapshot.Entry {
 	if p.Snapshot == nil || p.Snapshot.IsPartial() || p.Request.Options.RewriteAll {
 		return nil
@@ -92,7 +102,7 @@ func (p *Plan) Undated() []*snapshot.Entry {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(p.files.ages.undated)), func(e *snapshot.Entry) bool { return !p.Snapshot.Matches(e) })
 }
 
-// hasAgedDeletes reports whether any file of g is rewritten because it is too old for its deletes.
+// hasAgedDeletes reports whether g has a file whose deleted rows justify a rewrite only because the file is old.
 func (g Group) hasAgedDeletes() bool {
 	return slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).agedDeletes })
 }

@@ -10,42 +10,51 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// backlog collects the data files that should be rewritten because of deletes that do not count toward
-// their own delete ratio.
+// backlog finds the data files that should be rewritten because of deletes that several data files share: equality
+// deletes and partition-scoped position deletes. It also applies the lower delete thresholds for quiet partitions and
+// old files.
 //
-// Manifests do not record which data file an equality delete or a partition-scoped position delete removes rows
-// from, and the delete file stays until all of them are rewritten. Deletes are therefore weighed against all
-// the data they apply to: partition deletes against their partition, and global deletes against the table.
-// Files and equality deletes whose bounds rule out a match do not count.
+// Manifests do not record which data file a shared delete removes rows from, so no file's own delete ratio includes it.
+// The delete file stays until all data files that it applies to are rewritten. Shared deletes are therefore compared
+// with all the rows that they apply to: those of their partition, or those of the table for global deletes. Data files
+// and equality deletes whose column bounds rule out a match do not count.
 type backlog struct {
 	snapshot *snapshot.Snapshot
 	options  Options
 	ages     *fileAges
-	marked   map[*snapshot.Entry]bool
-	// markedForAge has the files of partitions whose partition-scoped deletes are too many only for the partition's age.
+	// marked has the data files to rewrite because the deletes that they share have reached a threshold.
+	marked map[*snapshot.Entry]bool
+	// markedForAge has the data files to rewrite because their partition is old. Its partition-scoped position deletes
+	// would be too few to justify the rewrite of younger files.
 	markedForAge map[*snapshot.Entry]bool
-	// lastDelete has the time at which the newest delete file was added, by scope.
+	// lastDelete has the time at which each partition received its newest delete file, by Entry.Scope.
 	lastDelete map[string]time.Time
 
-	highestRatio      float64 // of deleted rows in a scope
-	highestQuietRatio float64 // of those to which quietDeleteRatio applies
+	// These are the highest ratios of deleted rows that were compared with a threshold. They explain an empty plan.
+	highestRatio      float64 // compared with Options.DeleteRatioThreshold
+	highestQuietRatio float64 // compared with quietDeleteRatio
 }
 
-// reachesRatio reports whether enough rows are deleted for a rewrite.
+// reachesRatio reports whether deleted/rows reaches Options.DeleteRatioThreshold. It also updates b.highestRatio.
 func (b *backlog) reachesRatio(deleted, rows int64) bool {
 	ratio := Ratio(deleted, rows)
 	b.highestRatio = max(b.highestRatio, ratio)
 	return ratio >= b.options.DeleteRatioThreshold
 }
 
-// globalScope is the scope of the equality deletes that apply to all partitions.
+// globalScope takes the place of a partition's key (Entry.Scope) for equality deletes that apply to all partitions.
 const globalScope = ""
 
+// findBacklog examines the equality deletes and partition-scoped position deletes of s, and records the data files that
+// should be rewritten because of them. addedAt estimates when a file was added to the table.
 func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) time.Time, ages *fileAges) *backlog {
 	b := &backlog{
 		snapshot: s, options: o, ages: ages,
 		marked: make(map[*snapshot.Entry]bool), markedForAge: make(map[*snapshot.Entry]bool), lastDelete: make(map[string]time.Time),
 	}
+
+	// Find each partition's newest delete, which tells whether the partition is quiet. An equality delete that can
+	// match no data file does not count.
 	needed := s.NeededEquality(func(*snapshot.Entry) bool { return true })
 	for _, d := range s.Deletes.All {
 		matters := needed[d] || d.File.ContentType() != iceberg.EntryContentEqDeletes
@@ -61,6 +70,8 @@ func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) 
 	for scope, data := range scopes {
 		b.markPartition(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
 	}
+
+	// Equality deletes justify a rewrite only if no conversion will remove them.
 	if o.ConvertDeletes {
 		return b
 	}
@@ -73,7 +84,9 @@ func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) 
 	return b
 }
 
-// mayMatch returns the data files of a scope from which its equality deletes may remove rows.
+// mayMatch returns the files in data from which equality deletes may remove rows, judging by sequence numbers and
+// column bounds. data and deletes are the data files and equality deletes of one partition, or of the whole table for
+// global deletes.
 func mayMatch(s *snapshot.Snapshot, data, deletes []*snapshot.Entry) []*snapshot.Entry {
 	var newest int64
 	for _, d := range deletes {
@@ -84,11 +97,15 @@ func mayMatch(s *snapshot.Snapshot, data, deletes []*snapshot.Entry) []*snapshot
 	})
 }
 
-// quietDeleteRatio is the ratio of deleted rows that slows a scan by minGain.
+// quietDeleteRatio is the ratio of deleted rows, about 9%, from which a file in a quiet partition is rewritten. At that
+// ratio, a scan reads 10% (minGain) more rows than it returns.
 const quietDeleteRatio = minGain / (1 + minGain)
 
-// slowsQuietPartition reports whether position deletes justify a rewrite in the partition of e before they reach the
-// delete ratio. While deletes keep coming, waiting makes the rewrite more productive. Afterward it only slows readers.
+// slowsQuietPartition reports whether the partition of the data file e has stopped receiving deletes, and deleted/rows
+// reaches the lower threshold for such partitions, quietDeleteRatio. deleted counts rows that are deleted by position.
+//
+// While deletes keep coming, waiting lets one rewrite remove more of them. Afterward, waiting only slows readers. The
+// result is always false if the user has raised the delete ratio threshold.
 func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bool {
 	isQuiet := b.options.Now.Sub(b.lastDelete[e.Scope()]) >= quietPeriod
 	if !isQuiet || b.options.toleratesDeletes() {
@@ -99,24 +116,30 @@ func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bo
 	return ratio >= quietDeleteRatio
 }
 
-// includes reports whether a data file with the given deletes should be rewritten.
+// includes reports whether the data file e should be rewritten because of deletes that it shares with other files, or
+// because it has enough deleted rows for a quiet partition. applied has the deletes that apply to e.
 func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
 	return b.marked[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
 }
 
-// includesForAge reports whether a data file should be rewritten because it or its partition is too old for its deletes.
-// ratio counts the rows that the file's own position deletes or its deletion vector remove.
+// includesForAge reports whether the data file e should be rewritten under the rule that old files tolerate fewer
+// deleted rows. The rule is applied to e alone and to its partition. ratio is the fraction of e's rows that its own
+// position deletes or its deletion vector remove.
 func (b *backlog) includesForAge(e *snapshot.Entry, ratio float64) bool {
 	return b.markedForAge[e] || b.hasAged(ratio, e)
 }
 
-// hasAged reports whether files are too old for the given ratio of deleted rows.
+// hasAged reports whether files are old enough that the given ratio of deleted rows justifies their rewrite. It is
+// always false if the user has raised the delete ratio threshold.
 func (b *backlog) hasAged(ratio float64, files ...*snapshot.Entry) bool {
 	return !b.options.toleratesDeletes() && b.ages.justifyRewrite(ratio, files...)
 }
 
-// scale returns how many times more data files a scope has than were loaded. A batch that weighed
-// all deletes of the scope against only its own files would rewrite them far too early.
+// scale returns the factor by which to multiply the rows and bytes of the loaded data files, to estimate those of their
+// whole partition, or of the table for globalScope. It is 1 unless a large table is planned in batches.
+//
+// A batch may hold only a tenth of a partition's data files, but all deletes that apply to them. Without the factor of
+// 10, the delete ratio would seem ten times too high, and the files would be rewritten far too early.
 func (b *backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 	if !b.snapshot.IsBatch() || len(loaded) == 0 {
 		return 1
@@ -128,8 +151,9 @@ func (b *backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 	return int64(max(1, files/len(loaded)))
 }
 
-// markPartition marks the data files of a partition once its partition-scoped position deletes reach the
-// delete ratio. Merges keep their number low, so the deleted rows would otherwise accumulate forever.
+// markPartition selects the data files of one partition for a rewrite if its partition-scoped position deletes remove
+// enough of its rows. Merging keeps the number of such delete files low, so the deleted rows would otherwise accumulate
+// forever. scale is the result of backlog.scale for the partition.
 func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale int64) {
 	if len(positionDeletes) == 0 {
 		return
@@ -144,7 +168,8 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 		newest = max(newest, d.Sequence)
 	}
 
-	// The deletes can outlive a rewrite, but they cannot reference its outputs.
+	// Select only the files that the deletes can reference. The deletes can outlive a rewrite, but they cannot
+	// reference its outputs.
 	affected := slices.DeleteFunc(slices.Clone(data), func(e *snapshot.Entry) bool {
 		return e.Sequence > newest || (e.Sequence == newest && isOutput(e))
 	})
@@ -163,9 +188,12 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 	}
 }
 
-// markOldest marks the data files of one scope, until the remaining files are below the thresholds.
-// They must also be below them without the files that this run may rewrite for their size. Otherwise
-// the next run would weigh the same deletes against less data and have work again.
+// markOldest selects data files for a rewrite, oldest first, until the equality deletes that apply to the remaining
+// files are below the thresholds. data and deletes belong to one partition, or to the whole table for global deletes,
+// and are sorted oldest first. scale is the result of backlog.scale.
+//
+// The deletes must also be below the thresholds without the files that this run may rewrite for their size. Otherwise
+// the next run would compare the same deletes with less data, and would have work again.
 func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 	for {
 		selected := b.selectFiles(data, deletes, scale)
@@ -186,9 +214,14 @@ func (b *backlog) markOldest(data, deletes []*snapshot.Entry, scale int64) {
 	}
 }
 
-// selectFiles returns the oldest data files whose rewrite brings the remaining equality deletes below
-// the thresholds. Both lists are sorted oldest first. Each delete record is assumed to remove one row,
-// as in an upsert.
+// selectFiles returns the oldest data files whose rewrite brings the remaining equality deletes below the thresholds
+// for deleted rows and for delete files. Both lists are sorted oldest first. Each delete record is assumed to remove
+// one row, as in an upsert. scale multiplies the rows and bytes of data; see backlog.scale.
+//
+// For example, three data files of 1000 rows have the sequence numbers 1, 3 and 5. Three delete files of 800, 200 and
+// 100 keys have the sequence numbers 2, 4 and 6. That is 1100 keys for 3000 rows, or 37%, which exceeds the default
+// threshold of 30%. Without the oldest data file, the oldest delete file applies to nothing. That leaves 300 keys for
+// 2000 rows, or 15%, so only the oldest data file is returned.
 func (b *backlog) selectFiles(data, deletes []*snapshot.Entry, scale int64) []*snapshot.Entry {
 	var rows, bytes, records int64
 	for _, e := range data {

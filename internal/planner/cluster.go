@@ -14,8 +14,11 @@ import (
 	"compactor/internal/iceberg/sortorder"
 )
 
-// clusterTag returns the part of a file name that identifies the clustering columns, or "" if rows are not clustered.
-// Bounds show when files are poorly clustered, but not whether clustering them again would help.
+// clusterTag returns the tag that the names of clustered outputs contain: "-c" and a checksum of the clustering
+// columns. It returns "" if sorting does not use a Z-order or Hilbert curve.
+//
+// The tag lets later runs recognize files that are already clustered by these columns. Column bounds show when files
+// are poorly clustered, but not whether clustering them again would help.
 func clusterTag(sorting sortorder.Sorting) string {
 	if len(sorting.Keys) == 0 || sorting.Keys[0].Curve == nil {
 		return ""
@@ -23,23 +26,33 @@ func clusterTag(sorting sortorder.Sorting) string {
 	return fmt.Sprintf("-c%08x", crc32.ChecksumIEEE(fmt.Append(nil, sorting.FieldIDs())))
 }
 
+// hasTag reports whether the name of f contains tag, a result of clusterTag. If so, compactor has clustered f by the
+// columns that the tag stands for.
 func hasTag(f snapshot.File, tag string) bool {
 	return strings.Contains(path.Base(f.Entry.Path()), tag+"-")
 }
 
-// clusteredRun is the files that one commit has clustered, or any other single file.
+// clusteredRun is a set of files in a clustered partition that is merged either as a whole or not at all. It holds the
+// files that one commit has clustered together. Any other file is a run of its own.
 type clusteredRun struct {
 	files []snapshot.File
 	bytes int64
-	// coverage is the fraction of the partition's key space that the files cover. It is 1 for a complete layer and for an
-	// unclustered file. A file that a copy-on-write update has replaced covers as little as before.
+	// coverage is the fraction of the partition's key space that the files cover. It is 1 for a complete layer, and
+	// also for an unclustered file, which spans all keys. A file that a copy-on-write update has written covers as
+	// little as the file that it replaced.
 	coverage float64
 }
 
-// layerBytes returns the size of a complete layer of such files. The smaller it is, the more a merge gains per byte.
+// layerBytes returns the size that r would have if it covered the whole key space: 4 GiB for a run of 1 GiB that covers
+// a quarter. The smaller the result, the more overlap a merge of r removes per rewritten byte.
 func (r clusteredRun) layerBytes() float64 { return float64(r.bytes) / r.coverage }
 
-// clusteredRuns divides files into runs, ordered by layerBytes.
+// clusteredRuns groups the files of a clustered partition by the commit that clustered them, and estimates how much of
+// the key space each such run covers. A file whose name lacks tag (see clusterTag) is a run of its own. The runs that
+// are cheapest to merge come first. files must not be empty.
+//
+// For example, take two clustering columns, and a file that spans a quarter of each. The file covers (1/4)² = 1/16 of
+// the key space, so 16 such files form a complete layer.
 func clusteredRuns(files []snapshot.File, tag string) (runs []*clusteredRun) {
 	columns := len(files[0].Entry.Ranges)
 	widths := make([]float64, len(files))
@@ -73,8 +86,11 @@ func clusteredRuns(files []snapshot.File, tag string) (runs []*clusteredRun) {
 	return runs
 }
 
-// relativeWidths returns for each file the fraction of all files whose middle lies within its bounds in one column. It
-// works on the ranks of the bounds, so neither the type nor the distribution of the values matters.
+// relativeWidths returns how wide each file's range is in one clustering column, from 0 to 1. column is an index into
+// Entry.Ranges. A file's width is the fraction of all files whose midpoint lies within its bounds, or 0 if sorting
+// cannot narrow the file.
+//
+// Midpoints are computed from the ranks of the bounds, so neither the type nor the distribution of the values matters.
 func relativeWidths(files []snapshot.File, column int) []float64 {
 	var bounds []string
 	for _, f := range files {
@@ -101,12 +117,17 @@ func relativeWidths(files []snapshot.File, column int) []float64 {
 	return widths
 }
 
-// selectClusteredRuns selects the files to merge in a clustered partition, so that at most MaxOverlap layers remain.
-// Runs above half a group are not merged.
+// selectClusteredRuns returns the files among others to merge, so that at most MaxOverlap layers remain in a clustered
+// partition. selectedBytes is the size of the partition's files that are rewritten in any case, and others are its
+// remaining files. It returns nil if no merge is necessary or possible.
+//
+// Files that were clustered together form a run, and are merged all or none. A run that is larger than half of the size
+// limit of a group is never merged.
 func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snapshot.File) (picked []snapshot.File) {
 	limit := s.options.overlapBytes()
 	maxLayers := float64(s.options.MaxOverlap)
 
+	// Count the layers that can be merged. The files that are rewritten in any case will form one more layer.
 	var runs []*clusteredRun
 	var layers, allLayers float64
 	for _, run := range clusteredRuns(others, clusterTag(s.sorting)) {
@@ -123,7 +144,7 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		return nil
 	}
 
-	// The outputs are one layer. The smallest runs make room for it.
+	// The outputs will be one layer. Count the cheapest runs that must be merged to make room for that layer.
 	required := 0
 	var needed int64
 	for ; required < len(runs) && layers+1 > maxLayers; required++ {
@@ -131,7 +152,8 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		needed += runs[required].bytes
 	}
 
-	// Further runs join them unless they are already much finer than the outputs will be.
+	// Pick the required runs, as far as they fit into a group. Further runs join them within the budget for merging
+	// early, unless they are already clustered much more finely than the outputs will be.
 	sum := selectedBytes
 	n := 0
 	eagerBytes := eagerMergeBytes(needed, selectedBytes)
@@ -146,6 +168,8 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		sum += run.bytes
 		picked = append(picked, run.files...)
 	}
+
+	// A single run has nothing to be merged with.
 	if n+boolToInt(selectedBytes > 0) < 2 {
 		return nil
 	}

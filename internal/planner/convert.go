@@ -11,40 +11,54 @@ import (
 )
 
 const (
-	// maxConversionFiles bounds the manifest entries that a conversion writes under the claim.
+	// maxConversionFiles limits the data files that one commit converts. That bounds the manifest entries that are
+	// written under the claim.
 	maxConversionFiles = 10_000
-	maxConversionRows  = 1 << 30
-	// conversionRowBytes is the part of Options.Memory per row. The row's four bits take a sixteenth of it.
+	// maxConversionRows limits the total rows of the data files that one commit converts.
+	maxConversionRows = 1 << 30
+	// conversionRowBytes limits a conversion to one data row for every 8 bytes of Options.Memory. A row needs four
+	// bits, so the rows take at most a sixteenth of the memory.
 	conversionRowBytes = 8
 )
 
-// A conversion scans the key columns of the data files, however few keys it looks for. So that its cost follows new
-// data, the deletes of a large table wait until they justify that scan.
+// A conversion scans the key columns of the data files, however few keys it looks for. The equality deletes of a large
+// table therefore wait until there are enough of them to justify that scan. The cost of conversions then depends on the
+// amount of new data, not on the table's size.
+//
+// For example, 100 delete files with 500,000 keys justify a scan of 100 × 100,000 + 500,000 × 1000 = 510 million rows.
+// If they apply to a billion rows, they wait until there are 990,000 keys, or until one of them is 19 hours old.
 const (
-	// cheapScanRows is the number of rows that a run may scan in each table without justification.
+	// cheapScanRows is the number of data rows per table that a run may scan to convert equality deletes, however few
+	// deletes there are.
 	cheapScanRows = 200_000_000
-	// The rows that each key and each delete file justify.
+	// scanRowsPerKey and scanRowsPerFile are the numbers of data rows that a conversion may scan for each key of an
+	// equality delete, and for each equality delete file.
 	scanRowsPerKey  = 1000
 	scanRowsPerFile = 100_000
-	// maxConversionDelay is how long a delete may wait. Like quietPeriod, it is far from the period of any common job.
+	// maxConversionDelay is the age at which an equality delete is converted, whatever the scan costs. Like
+	// quietPeriod, it is far from the period of any common job.
 	maxConversionDelay = 19 * time.Hour
 )
 
 // Conversion is the work of replacing equality deletes with position deletes or deletion vectors.
 type Conversion struct {
-	// Files are the data files to cover, by partition and from oldest to newest.
+	// Files are the data files whose equality deletes are converted, by partition and from oldest to newest.
 	Files []snapshot.File
-	// Deletes are the equality deletes that apply to Files, and to no file that must be skipped.
+	// Deletes are the equality deletes that can be removed once Files are converted. They apply to no skipped file.
 	Deletes []*snapshot.Entry
-	// Skipped lists the data files that keep equality deletes in the table.
+	// Skipped lists the data files that cannot be converted. Their equality deletes stay in the table.
 	Skipped []Skip
-	// Waiting has the most equality delete files and keys that a partition keeps, because they are not due or
-	// Options.ConvertDeletes is false.
+	// Waiting describes the equality deletes that stay because they are not due yet, or because Options.ConvertDeletes
+	// is false. Only Files and Keys are set, each to the highest count of any partition.
 	Waiting ReadCost
 }
 
-// NewConversion plans the conversion of the data files of p that are neither in c nor in the rewritten groups.
-// It omits files whose equality deletes would all have to stay for the sake of other files.
+// NewConversion plans the conversion of the equality deletes in p's snapshot that are due. It leaves out the data files
+// that c records as converted. It also leaves out the inputs of the rewritten groups, because a rewrite applies their
+// deletes.
+//
+// A data file is omitted if converting it would free no delete file, because all of its equality deletes also apply to
+// files that cannot be converted.
 func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []Group) Conversion {
 	if p.Snapshot == nil || p.Live.EqualityFiles == 0 {
 		return Conversion{}
@@ -81,6 +95,8 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 		files = append(files, f)
 	}
 
+	// A delete file can be removed only if it is due and no blocking file needs it. Scan only the data files that have
+	// such a delete.
 	removable := make(map[*snapshot.Entry]bool)
 	for _, d := range c.DeletesIn(tbl.Metadata(), p.Snapshot) {
 		removable[d] = isDue[d] && !blocked.Needs(tbl.Metadata(), d)
@@ -101,7 +117,11 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 	}
 }
 
-// findDueDeletes returns the equality deletes to convert in this run, and the value of Conversion.Waiting.
+// findDueDeletes decides which equality deletes are converted in this run. The deletes of a partition are due together:
+// once there are enough to justify scanning its data files, once one is too old, or if the scan is cheap. isRewritten
+// has the data files that this run rewrites, and may be nil.
+//
+// waiting has the highest numbers of delete files and keys that stay in any partition.
 func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*snapshot.Entry]bool, waiting ReadCost) {
 	s, o := p.Snapshot, p.Request.Options
 	data := s.ByPartition()
@@ -109,6 +129,7 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 	needed := s.NeededEquality(func(e *snapshot.Entry) bool { return !isRewritten[e] })
 	isOverdue := func(d *snapshot.Entry) bool { return o.Now.Sub(p.files.addedAt(d)) >= maxConversionDelay }
 
+	// Find the scopes whose deletes do not justify a scan yet.
 	byScope := s.Deletes.EqualityByScope()
 	pending := make(map[string]ReadCost) // by scope: the deletes that are not due, and the rows to scan for them
 	var cheapRows int64
@@ -120,7 +141,8 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 			}
 		}
 
-		// Without all data files, the table's totals decide. Batches that share a delete then agree.
+		// If only a part of the data files is loaded, the totals of the table decide. Batches that share a delete then
+		// reach the same decision.
 		scan := ReadCost{Files: int64(p.Live.EqualityFiles), Keys: p.Live.EqualityRecords, Rows: p.Live.Rows}
 		if !s.IsBatch() && !s.IsPartial() {
 			scan = cost
@@ -140,7 +162,9 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 		}
 	}
 
-	// Either all cheap scans are due or none. Each round plans again, so a choice among them would not bound the run.
+	// Those scopes are converted anyway if their scans are cheap, both singly and in total. Either all cheap scans are
+	// due or none. Each round plans again, so picking some would let the next round pick more, without any bound on the
+	// run.
 	allowsCheapScans := o.ConvertDeletes && cheapRows <= cheapScanRows
 	isDue = make(map[*snapshot.Entry]bool)
 	for scope, deletes := range byScope {
@@ -155,7 +179,9 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 	return isDue, waiting
 }
 
-// NextConversion returns as many files of the remaining conversion as one commit should cover.
+// NextConversion returns the data files whose equality deletes the next commit should convert, or none if no conversion
+// is due. c records the files that are already converted. The result is limited by the number of files and by memory,
+// except that the first file is always included.
 func NextConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage) []snapshot.File {
 	rowsLeft := min(maxConversionRows, cmp.Or(p.Request.Options.Memory/conversionRowBytes, maxConversionRows))
 	files := NewConversion(tbl, p, c, nil).Files

@@ -14,22 +14,23 @@ import (
 	"compactor/internal/iceberg/sortorder"
 )
 
-// groupRecord starts an encoded group. An entryRecord for each delete file follows, and then a
-// fileRecord for each data file. Records refer to a delete file by its index.
+// groupRecord is the first record of a Group that is encoded for another process. An entryRecord for each delete file
+// follows, and then a fileRecord for each data file. Records refer to a delete file by its index.
 type groupRecord struct {
 	ID                 string
 	Partition          []byte // JSON would alter a string that is not UTF-8
-	Deletes, Files     int
-	KeepsSpec, Settles bool `json:",omitempty"`
-	ObservedColumn     int  `json:",omitempty"`
-	// Equality holds the lists of which each file's equality deletes are a suffix. Repeating them for
-	// every file would take quadratic space, and EqualitySet relies on the sharing.
+	Deletes, Files     int    // the numbers of entryRecords and fileRecords that follow
+	KeepsSpec, Settles bool   `json:",omitempty"`
+	ObservedColumn     int    `json:",omitempty"`
+	// Equality holds lists of equality delete files, by index and oldest first. The equality deletes of each data file
+	// are a suffix of one list. Repeating them for every file would take quadratic space, and snapshot.EqualitySet
+	// relies on the shared lists.
 	Equality [][]int `json:",omitempty"`
 }
 
-// entryRecord holds the fields of an Entry that a rewrite uses.
+// entryRecord is the encoded form of a snapshot.Entry. It has only the fields that a rewrite uses.
 //
-// Package snapshot has a second encoding of entries, for its temporary file. This one is stored for other
+// Package snapshot has a second encoding of entries, for its temporary file. An entryRecord is stored for other
 // processes and is part of a task's digest, so it is self-contained, deterministic and validated.
 type entryRecord struct {
 	Content              iceberg.ManifestEntryContent
@@ -49,7 +50,11 @@ type entryRecord struct {
 	ExtraMetrics   bool                `json:",omitempty"`
 }
 
-// fileRecord is an encoded File.
+// fileRecord is the encoded form of one data file of a group: its manifest entry, its deletes, and the reasons why it
+// was selected.
+//
+// PositionBased has the indexes of its position deletes or of its deletion vector. Its equality deletes are the last
+// EqualityCount elements of groupRecord.Equality[EqualityList].
 type fileRecord struct {
 	Entry     entryRecord
 	LiveBytes int64
@@ -104,12 +109,13 @@ func (g Group) Encode(emit func(record any) error) error {
 	return nil
 }
 
-// numberedDeletes numbers a group's delete files and lists of equality deletes in order of first use.
+// numberedDeletes assigns indexes to a group's delete files and to its shared lists of equality deletes, so that
+// encoded data files can refer to them. Indexes are assigned in order of first use.
 type numberedDeletes struct {
 	entries   []*snapshot.Entry
 	index     map[*snapshot.Entry]int
 	lists     [][]int
-	listIndex map[**snapshot.Entry]int // keyed like EqualitySet
+	listIndex map[**snapshot.Entry]int // index in lists, by the address of the list's last element
 }
 
 func numberDeletes(files []snapshot.File) *numberedDeletes {
@@ -133,7 +139,7 @@ func numberDeletes(files []snapshot.File) *numberedDeletes {
 	return d
 }
 
-// indexes returns the index of each entry, and assigns one if it has none yet.
+// indexes returns the index of each delete file in entries. A file that d has not seen gets the next free index.
 func (d *numberedDeletes) indexes(entries []*snapshot.Entry) []int {
 	out := make([]int, len(entries))
 	for i, e := range entries {
@@ -161,11 +167,11 @@ func encodeEntry(e *snapshot.Entry) (entryRecord, error) {
 	}, nil
 }
 
-// DecodeGroup restores a group from the records of Group.Encode. next must decode the following record
-// into its argument. tbl and o must be those of the group's plan.
+// DecodeGroup restores a group from the records of Group.Encode. Each call of next must decode one more record into its
+// argument. tbl and o must be the table version and the options that the group was planned with.
 //
-// The group can be rewritten, but it belongs to no Plan. DecodeGroup reads nothing from storage, so it
-// cannot tell whether the records agree with the table.
+// The group can be rewritten, but it belongs to no Plan. DecodeGroup reads nothing from storage, so it cannot tell
+// whether the records agree with the table.
 func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Group, error) {
 	o, err := o.withDefaults(tbl)
 	if err != nil {
@@ -220,6 +226,7 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 		files = append(files, f)
 	}
 
+	// The remaining fields follow from the files, which all have the same spec. WithFiles computes the totals.
 	first := files[0].Entry
 	spec := tbl.Spec()
 	g := Group{
@@ -243,11 +250,13 @@ type groupDecoder struct {
 	equality [][]*snapshot.Entry
 	marks    map[string]mark
 
-	// Consecutive entries share equal maps, which would otherwise be most of their memory.
+	// Consecutive entries with equal partition values or NaN counts share one map. Separate maps would take most of
+	// their memory.
 	previous  entryRecord
 	partition map[int]any
 }
 
+// deletesAt returns the decoded delete files with the given indexes. It fails if an index is out of range.
 func (d *groupDecoder) deletesAt(indexes []int) (out []*snapshot.Entry, err error) {
 	for _, i := range indexes {
 		if i < 0 || i >= len(d.deletes) {
@@ -258,6 +267,8 @@ func (d *groupDecoder) deletesAt(indexes []int) (out []*snapshot.Entry, err erro
 	return out, nil
 }
 
+// readFile decodes the next record as a data file with its deletes. It stores the reasons why the file was selected in
+// d.marks.
 func (d *groupDecoder) readFile() (snapshot.File, error) {
 	var r fileRecord
 	if err := d.next(&r); err != nil {
@@ -290,6 +301,7 @@ func (d *groupDecoder) readFile() (snapshot.File, error) {
 	return snapshot.File{Data: e.File, SequenceNumber: e.Sequence, FirstRowID: e.File.FirstRowID(), Entry: e, Applied: applied}, nil
 }
 
+// entry converts r to a manifest entry. It fails if the table lacks the partition spec of r, or if r is invalid.
 func (d *groupDecoder) entry(r entryRecord) (e *snapshot.Entry, err error) {
 	spec := d.tbl.Metadata().PartitionSpecByID(r.Spec)
 	if spec == nil {

@@ -13,8 +13,8 @@ import (
 	"compactor/internal/scalar"
 )
 
-// valueRecord is a partition value, or null if it is zero. It keeps the Go type, which depends on the
-// manifest that the value came from and not only on the partition spec.
+// valueRecord is the encoded form of one partition value. The zero valueRecord stands for null. Type names the value's
+// Go type, which the partition spec alone does not determine: it also depends on the manifest that the value came from.
 type valueRecord struct {
 	Type  string `json:",omitempty"`
 	Bits  int64  `json:",omitempty"` // a Boolean, a number, or the low half of a decimal
@@ -65,7 +65,8 @@ func decodePartition(records map[int]valueRecord) (map[int]any, error) {
 	return out, nil
 }
 
-// value interprets the record as the type that it names. It returns nil for an unknown type.
+// value returns the partition value that r encodes, with the Go type that r.Type names. It returns nil for a null value
+// and for an unknown type.
 func (r valueRecord) value() any {
 	float := math.Float64frombits(uint64(r.Bits))
 	decimal := iceberg.Decimal{Val: decimal128.New(r.High, uint64(r.Bits)), Scale: r.Scale}

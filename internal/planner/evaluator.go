@@ -22,8 +22,8 @@ import (
 const reasonDuplicate = "the snapshot lists the data file more than once, so rewriting it could change query results; " +
 	"run compactor check for details and a fix"
 
-// evaluator judges the data files of a snapshot one by one: whether each is a candidate, and whether it can be
-// rewritten.
+// evaluator examines the data files of a snapshot one at a time. It decides whether a file has a reason to be
+// rewritten, such as its size or its deletes, and whether anything prevents the rewrite.
 type evaluator struct {
 	snapshot   *snapshot.Snapshot
 	options    Options
@@ -31,19 +31,20 @@ type evaluator struct {
 	specs      manifest.Specs
 	schema     *iceberg.Schema
 	properties iceberg.Properties
-	addedAt    func(*snapshot.Entry) time.Time
+	addedAt    func(*snapshot.Entry) time.Time // estimates when a file was added to the table
 	ages       *fileAges
 	commits    map[int64]*table.Snapshot // the retained snapshots, by ID
 
-	highestRatio float64 // of deleted rows, in the files that were evaluated
+	highestRatio float64 // the highest ratio of deleted rows in any file that was evaluated
 
 	// These are computed on first use.
 	backlog   *backlog
-	lastWrite map[string]int64
-	disjoint  map[*snapshot.Entry]bool
+	lastWrite map[string]int64         // in Unix milliseconds, by Entry.Scope
+	disjoint  map[*snapshot.Entry]bool // see markDisjoint
 }
 
-// evaluate returns a data file with its deletes, and the reasons to rewrite it.
+// evaluate returns a data file with the deletes that apply to it, and a mark that records any reasons to rewrite it. It
+// fails only if the file's deletes contradict each other.
 func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error) {
 	applied, err := e.snapshot.Deletes.ForFile(entry)
 	if err != nil {
@@ -56,6 +57,8 @@ func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error)
 	deleteRatio := Ratio(deleted, entry.File.Count())
 	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(entry.File)}
 
+	// Apply the rules for deletes. The rule for old files comes last, because agedDeletes means that no other rule
+	// applies.
 	e.highestRatio = max(e.highestRatio, deleteRatio)
 	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
 	backlog := applied.FileCount() > 0 && e.hasBacklog(entry, applied)
@@ -68,8 +71,9 @@ func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error)
 
 	m.lacksLayout = m.small && lacksOrder(entry, e.sorting) && !e.hasOwnRange(entry)
 
-	// ColdFront leaves the order and the row group limit to compaction. An output has both, so no file is
-	// rewritten twice for its layout. A file without split offsets counts as one row group.
+	// ColdFront writes files without applying its sort key or the row group limit, and leaves both to compaction. Our
+	// outputs have both, so no file is rewritten twice for its layout. A file without split offsets counts as one row
+	// group.
 	if e.properties[property.ColdFrontSortKey] != "" && !isOutput(entry) {
 		m.lacksLayout = true
 		limit := int64(e.properties.GetInt(table.ParquetRowGroupLimitKey, 0))
@@ -78,16 +82,22 @@ func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error)
 	return snapshot.File{Data: entry.File, SequenceNumber: entry.Sequence, FirstRowID: entry.File.FirstRowID(), Entry: entry, Applied: applied}, m, nil
 }
 
-// lacksOrder reports whether an order is declared that a writer's file is not known to have. Sorting it speeds up
-// lookups, which [ReadCost] does not count.
+// lacksOrder reports whether the data file e may lack the sort or clustering order that the table or the options
+// declare. It is false if no order is declared, if e records the order's ID, or if compactor wrote e.
+//
+// Sorting such a file speeds up lookups. [ReadCost] does not count that gain, because it knows only full scans.
 func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
 	id := e.File.SortOrderID()
 	isSorted := id != nil && *id == declared.ID && *id != table.UnsortedSortOrderID
 	return len(declared.Keys) > 0 && !isSorted && !isOutput(e)
 }
 
-// hasOwnRange reports whether a medium file overlaps none of the other medium and full-size files that writers have added to
-// its partition. Many writers sort without recording it. Lookups already skip such files, and a merge could only widen them.
+// hasOwnRange reports whether a medium file seems to be sorted already, because no comparable file overlaps its range
+// of sort keys. Comparable files are the other medium and full-size files that writers have added to its partition. The
+// result is always false in a clustered table.
+//
+// Many writers sort without recording the sort order. Lookups already skip such files, and a merge could only widen
+// their ranges.
 func (e *evaluator) hasOwnRange(entry *snapshot.Entry) bool {
 	if e.options.hasWrongSize(entry) || e.sorting.Keys[0].Curve != nil {
 		return false
@@ -103,7 +113,12 @@ func (e *evaluator) hasOwnRange(entry *snapshot.Entry) bool {
 	return e.disjoint[entry]
 }
 
-// markDisjoint marks the files whose range at most touches those of the others. A single file shows no order.
+// markDisjoint records in e.disjoint, for each of the files of one partition, whether its range of sort keys overlaps
+// no other file's range. Ranges that share only an endpoint do not overlap: 1-10 and 10-20 are disjoint, but 1-10 and
+// 5-20 are not. It reorders files.
+//
+// A disjoint range is evidence that the writer sorted the data, so the planner does not rewrite the file just to sort
+// it. A single file is never recorded as disjoint: it overlaps nothing whether or not it is sorted.
 func (e *evaluator) markDisjoint(files []*snapshot.Entry) {
 	slices.SortFunc(files, func(a, b *snapshot.Entry) int {
 		return cmp.Or(cmp.Compare(a.Ranges[0].Low, b.Ranges[0].Low), cmp.Compare(a.Ranges[0].High, b.Ranges[0].High))
@@ -117,7 +132,9 @@ func (e *evaluator) markDisjoint(files []*snapshot.Entry) {
 	}
 }
 
-// closestDeleteRatio returns the ratio of deleted rows that came closest to its threshold, and that threshold.
+// closestDeleteRatio returns the ratio of deleted rows that came closest to causing a rewrite, and the threshold that
+// it was compared with. Quiet partitions have a lower threshold than others. The explanation of an empty plan shows
+// both numbers.
 func (e *evaluator) closestDeleteRatio() (ratio, threshold float64) {
 	ratio, threshold = e.highestRatio, e.options.DeleteRatioThreshold
 	if b := e.backlog; b != nil {
@@ -129,11 +146,14 @@ func (e *evaluator) closestDeleteRatio() (ratio, threshold float64) {
 	return ratio, threshold
 }
 
-// isCandidate reports whether a file is selected regardless of its overlap with others.
+// isCandidate reports whether a data file has a reason of its own to be rewritten: its size, its layout, its deletes or
+// Options.RewriteAll. m is the result of evaluate for the file. Other files can still be selected because they overlap.
 func (e *evaluator) isCandidate(entry *snapshot.Entry, m mark) bool {
 	return e.options.RewriteAll || e.options.hasWrongSize(entry) || (m.small && m.lacksLayout) || m.tooManyDeletes || m.longRowGroups
 }
 
+// hasBacklog reports whether a data file should be rewritten because of deletes that it shares with other files, or
+// because it has enough deleted rows for a quiet partition. The first call computes e.backlog for the whole snapshot.
 func (e *evaluator) hasBacklog(entry *snapshot.Entry, applied snapshot.Applied) bool {
 	if e.backlog == nil {
 		e.backlog = findBacklog(e.snapshot, e.options, e.addedAt, e.ages)
@@ -141,7 +161,8 @@ func (e *evaluator) hasBacklog(entry *snapshot.Entry, applied snapshot.Applied) 
 	return e.backlog.includes(entry, applied)
 }
 
-// wasWrittenRecently reports whether the partition of any of the files is younger than Options.MinPartitionIdle.
+// wasWrittenRecently reports whether any of the files is in a partition that was written to within
+// Options.MinPartitionIdle. It is always false if that option is 0.
 func (e *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry) bool {
 	if e.options.MinPartitionIdle == 0 {
 		return false
@@ -157,7 +178,8 @@ func (e *evaluator) wasWrittenRecently(tbl *table.Table, files []*snapshot.Entry
 // maxFileRows exceeds the row count of any real file, and keeps sums of row counts from overflowing.
 const maxFileRows = 1 << 40
 
-// skipReason returns why f cannot be rewritten, or "", and the limitation behind that, if any.
+// skipReason returns a message that explains why f cannot be rewritten, or "" if it can. The Limitation is set if the
+// cause is a feature that compactor does not support, such as ORC or encryption.
 func (e *evaluator) skipReason(f snapshot.File) (outcome.Limitation, string) {
 	switch {
 	case !support.IsReadableFormat(f.Data):

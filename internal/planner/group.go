@@ -21,25 +21,28 @@ import (
 type Group struct {
 	// ID is unique in its plan and kept by Refresh.
 	ID string
-	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, unless that would divide
-	// their partitions (see Options.RewriteAll) or [snapshot.Snapshot.UpsertsUse] applies to this spec.
+	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, with two exceptions in which
+	// they keep this spec. Either the current spec would split their partitions (see Options.RewriteAll), or an upsert
+	// job still writes with this spec (see [snapshot.Snapshot.UpsertsUse]).
 	SpecID int
-	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec,
-	// and for a group that leaves a previous spec, which spans partitions.
+	// Partition is a display name, such as p=a/d=2024-01-01. It is empty for an unpartitioned spec. It is also empty
+	// for a group that moves rows from a previous spec to the current spec, because that group can span partitions.
 	Partition string
 	Files     []snapshot.File
 	// Bytes and Rows are the input totals, including deleted rows.
 	Bytes, Rows int64
-	// Outputs is the expected number of output files. If NeedsFanout is true, it is only a lower bound.
+	// Outputs is the expected number of output files. It is only a lower bound if the rows may be distributed over
+	// several partitions; see NeedsFanout.
 	Outputs int
-	// OutputBytes estimates their total size as that of the input rows that are not deleted by position.
+	// OutputBytes estimates the total size of the output files: the size of the inputs, less the fraction that
+	// file-scoped position deletes and deletion vectors remove.
 	OutputBytes int64
 	// Reason explains why the group was selected.
 	Reason string
 	// SmallFiles counts inputs below the minimum size.
 	SmallFiles int
-	// IsRemainder reports whether other writers have changed files of the planned group. Any two of the remaining
-	// files are still worth merging.
+	// IsRemainder reports whether the group is what remains of a planned group after other writers changed some of its
+	// files. Such a group is rewritten with as few as two files, regardless of Options.MinInputFiles.
 	IsRemainder bool
 
 	// Lineage reports whether the rows have row IDs, which the outputs preserve.
@@ -50,30 +53,36 @@ type Group struct {
 	key       string   // partition key; empty with oldSpec
 	oldSpec   bool     // the rows move from a previous spec to the current spec
 	keepsSpec bool     // the rows stay in a previous spec
-	settles   bool     // the partition is quiet, so any two files are worth merging
-	heldBack  HeldBack // the partition's small files that were left out
+	settles   bool     // the partition is quiet and gets its final merge, for which two files are enough
+	heldBack  HeldBack // the partition's small files that the tiers hold back
 	options   *Options
-	marks     map[string]mark // by path; has at least the elements of Files
+	marks     map[string]mark // why each file was selected, by path; may also have files that are not in Files
 
-	isObserved  bool // the files follow the observed order of their partition; so does Sorting, if it has keys
-	wasRequeued bool // other writers have invalidated a rewrite of these files
+	// isObserved reports whether Files are arranged in the observed order of their partition. If Sorting has keys, the
+	// rows are sorted in that order too.
+	isObserved  bool
+	wasRequeued bool // other writers have already invalidated one rewrite of these files; see Plan.Requeue
 }
 
-// mark records why a file is a candidate.
+// mark records what the planner has found out about one data file: its reasons to be rewritten, if any, and the size of
+// its live rows.
 type mark struct {
 	liveBytes                    int64 // estimated size of the rows that are not deleted
-	small, large, tooManyDeletes bool
-	agedDeletes                  bool // tooManyDeletes is true only because of the file's age
-	overlaps                     bool // selected because it overlaps too many files
-	lacksLayout                  bool // not known to have the declared order, or the layout that coldfront.sort-key requires
-	longRowGroups                bool // known to lack ColdFront's layout, which justifies a rewrite of this file alone
+	small, large, tooManyDeletes bool  // below MinFileSize; to be split; has reached a threshold for deletes
+	agedDeletes                  bool  // tooManyDeletes is true only because of the file's age
+	overlaps                     bool  // selected because it overlaps too many files
+	lacksLayout                  bool  // may lack the declared order, or the layout that coldfront.sort-key requires
+	longRowGroups                bool  // known to lack ColdFront's layout, which justifies a rewrite of this file alone
 
-	span rowsort.Range // in the group's order; the entries of a later snapshot do not have it
+	span rowsort.Range // the file's range of sort keys; the entries of a refreshed plan do not have it
 }
 
-// markOf returns the zero mark for a file that the planner did not select.
+// markOf returns the recorded reasons to rewrite f. It returns the zero mark for a file that the planner did not
+// select.
 func (g Group) markOf(f snapshot.File) mark { return g.marks[f.Data.FilePath()] }
 
+// markOverlapping records that files are rewritten because they overlap too many others. It does not add them to
+// g.Files.
 func (g Group) markOverlapping(files []snapshot.File) {
 	for _, f := range files {
 		m := g.markOf(f)
@@ -100,7 +109,8 @@ func (g Group) Target() Target {
 	return Target{Size: g.options.TargetFileSize, Min: g.options.MinFileSize, Max: g.options.MaxFileSize}
 }
 
-// WithFiles returns a copy of g with the given files, and reports whether they justify a rewrite.
+// WithFiles returns a copy of g that has the given files instead of g.Files, with updated totals. It also reports
+// whether those files justify a rewrite. files should be among those that the planner selected for g.
 func (g Group) WithFiles(files []snapshot.File) (Group, bool) {
 	g.Files = files
 	reason := g.evaluate()
@@ -110,7 +120,8 @@ func (g Group) WithFiles(files []snapshot.File) (Group, bool) {
 	return g, reason != ""
 }
 
-// evaluate computes the group's totals. It returns the reason to rewrite it, or "" if there is none.
+// evaluate sets the byte, row and file counts of g from g.Files. It returns the reason to rewrite g, or "" if g is not
+// worth rewriting.
 func (g *Group) evaluate() string {
 	var live int64
 	small := 0
@@ -132,6 +143,8 @@ func (g *Group) evaluate() string {
 		overlaps += boolToInt(m.overlaps)
 	}
 
+	// A rewrite must make progress, or every run would repeat it. The first case that applies decides. The cases for
+	// deletes and overlap precede the check of the scan cost, which only rewrites for size must pass.
 	files := len(g.Files)
 	g.SmallFiles, g.Outputs, g.OutputBytes = small, g.Target().OutputCount(live), live
 	progress := g.Outputs < files || (large > 0 && g.Outputs > files) || tooManyDeletes > 0 || overlaps > 0 || g.oldSpec
@@ -167,7 +180,8 @@ func (g *Group) evaluate() string {
 	}
 }
 
-// pays reports whether rewriting g makes scans enough cheaper, or establishes a declared layout.
+// pays reports whether rewriting g is worth its cost. It is if the current files cost at least 10% (minGain) more to
+// scan than the outputs would, or if a file may lack the declared order or layout.
 func (g Group) pays() bool {
 	cost := ReadCost{Files: int64(len(g.Files)), Bytes: g.Bytes, Rows: g.Rows}
 	cost.DeletedRows = int64(float64(g.Rows) * Ratio(g.Bytes-g.OutputBytes, g.Bytes))
@@ -179,8 +193,13 @@ func (g Group) mergesOverlap() bool {
 	return (g.options.RewriteAll && len(g.Sorting.Keys) > 0) || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).overlaps })
 }
 
-// pack splits the files, in order, into runs of at most limit bytes. The runs are balanced to avoid
-// a small remainder: 1.4 times the limit gives two runs of 0.7. A larger file gets its own run.
+// pack divides g.Files into consecutive runs of at most limit bytes, each of which can become a group. A file above the
+// limit gets a run of its own.
+//
+// The runs are balanced to avoid a small remainder. pack computes the fewest runs that could hold the total, and ends
+// each run at the file boundary that is closest to an even part. For example, 14 files of 10 GiB with a limit of 100
+// GiB need two runs. Each run gets 70 GiB, instead of 100 GiB and 40 GiB. Files are never split or reordered, so an
+// additional run can be necessary.
 func (g Group) pack(limit int64) (runs [][]snapshot.File) {
 	total := dataBytes(g.Files)
 	bins := max(1, (total+limit-1)/limit)
@@ -199,7 +218,9 @@ func (g Group) pack(limit int64) (runs [][]snapshot.File) {
 	return append(runs, g.Files[from:])
 }
 
-// sizeLimit returns the maximum input size of g if sorted groups may grow to sortBytes.
+// sizeLimit returns the maximum input size in bytes of a group that is formed from the files of g. That is
+// Options.MaxGroupBytes, raised to MaxOverlapBytes if the files are merged for their overlap, and to sortBytes if the
+// rows are sorted.
 func (g Group) sizeLimit(sortBytes int64) int64 {
 	limit := g.options.MaxGroupBytes
 	if g.mergesOverlap() {
@@ -211,11 +232,12 @@ func (g Group) sizeLimit(sortBytes int64) int64 {
 	return limit
 }
 
-// IsVoid reports whether a partition field is always null.
+// IsVoid reports whether a partition field has the void transform, so that its value is always null.
 func IsVoid(field iceberg.PartitionField) bool { return field.Transform.String() == "void" }
 
-// WriteOrder returns the order in which g's rows are written. Rows that span partitions are ordered
-// by partition first.
+// WriteOrder returns the order in which g's rows are written. It is g.Sorting, preceded by the fields of the current
+// partition spec if the rows may belong to several partitions. It fails if rows cannot be sorted by one of those
+// fields.
 func (g Group) WriteOrder(tbl *table.Table) (rowsort.Order, error) {
 	if !NeedsFanout(tbl, g) {
 		return g.Sorting.Order, nil
@@ -237,8 +259,8 @@ func (g Group) WriteOrder(tbl *table.Table) (rowsort.Order, error) {
 	return out, nil
 }
 
-// OutputTable returns tbl, or a view of it whose current partition spec is that of g's outputs. The
-// view must not be committed.
+// OutputTable returns the table to write g's outputs with. Usually that is tbl. If the rows stay in a previous
+// partition spec, it is a copy of tbl that presents that spec as the current one. The copy must not be committed.
 func (g Group) OutputTable(tbl *table.Table) *table.Table {
 	if !g.keepsSpec {
 		return tbl
@@ -247,7 +269,8 @@ func (g Group) OutputTable(tbl *table.Table) *table.Table {
 	return branchview.Table(table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil), branchview.Name(tbl))
 }
 
-// HasRequestedOrder reports whether g is sorted or clustered as the table or the options specify, not in an observed order.
+// HasRequestedOrder reports whether g's rows are sorted or clustered because the table or the options ask for it. It is
+// false for an observed order.
 func (g Group) HasRequestedOrder() bool { return len(g.Sorting.Keys) > 0 && !g.isObserved }
 
 // MetricsModes returns the metrics mode of every leaf column of the outputs, by field ID.
@@ -256,7 +279,9 @@ func (g Group) MetricsModes(tbl *table.Table) map[int]string {
 	return property.MetricsModes(tbl, property.Outputs{SortFields: g.Sorting.FieldIDs(), InputsExceedLimit: slices.ContainsFunc(g.Files, exceedsLimit)})
 }
 
-// sortFiles puts the files into the order in which they are read.
+// sortFiles puts g.Files into the order in which the rewrite reads them. Files that are merged for their overlap, or
+// that follow an observed order, are ordered by their sort keys. Other files are ordered by partition. byCommit breaks
+// ties, and should order files as they were written.
 func (g Group) sortFiles(byCommit func(a, b *snapshot.Entry) int) {
 	byValue := g.mergesOverlap()
 	slices.SortFunc(g.Files, func(x, y snapshot.File) int {
@@ -270,8 +295,9 @@ func (g Group) sortFiles(byCommit func(a, b *snapshot.Entry) int) {
 	})
 }
 
-// subgroup is like WithFiles for a subset of g's files. A file still counts as overlapping only if it
-// overlaps another file in the subset.
+// subgroup returns a copy of g that has only the given subset of its files, and reports whether the subset justifies a
+// rewrite. Unlike in WithFiles, overlap remains a reason to rewrite a file only if it overlaps another file of the
+// subset.
 func (g Group) subgroup(files []snapshot.File) (Group, bool) {
 	marks := make(map[string]mark, len(files))
 	for _, f := range files {
@@ -285,7 +311,8 @@ func (g Group) subgroup(files []snapshot.File) (Group, bool) {
 	return g.WithFiles(files)
 }
 
-// overlap reports whether two different files overlap. Files that were clustered together never do.
+// overlap reports whether two files of g overlap in the sort order. A file does not overlap itself. In a clustered
+// table, any two files count as overlapping, unless one commit clustered them together.
 func (g Group) overlap(f, other snapshot.File) bool {
 	if tag := clusterTag(g.Sorting); tag != "" {
 		return f.Entry != other.Entry && (f.SequenceNumber != other.SequenceNumber || !hasTag(f, tag))
@@ -294,8 +321,12 @@ func (g Group) overlap(f, other snapshot.File) bool {
 	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High
 }
 
-// packPartition divides a partition's candidates into runs. The memory for deletes grows with a
-// group, so MaxSortBytes is lowered until every run fits. It never causes files to be skipped.
+// packPartition divides g.Files, the candidates of one partition, into the file lists of its groups.
+//
+// Sorted groups may grow to Options.MaxSortBytes, but the memory for their deletes grows with them. The size limit is
+// therefore halved until every list fits in memory, or until the limit is down to what it would be without
+// MaxSortBytes. A high MaxSortBytes thus never causes files to be skipped. memoryBound reports whether the limit was
+// lowered.
 func (g Group) packPartition() (runs [][]snapshot.File, memoryBound bool) {
 	smallest := g.sizeLimit(0)
 	limit := g.sizeLimit(g.options.MaxSortBytes)
@@ -309,6 +340,7 @@ func (g Group) packPartition() (runs [][]snapshot.File, memoryBound bool) {
 	}
 }
 
+// fitInMemory reports whether each of the file lists, as a group of its own, can be rewritten within Options.Memory.
 func (g Group) fitInMemory(runs [][]snapshot.File) bool {
 	for _, files := range runs {
 		g.Files = files
@@ -333,6 +365,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
+// withDefaultSpec is table metadata that presents the partition spec with the given ID as the current spec.
 type withDefaultSpec struct {
 	table.Metadata
 

@@ -16,13 +16,15 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// grouper forms the groups of a plan.
+// grouper forms the groups of a plan: it collects the files to rewrite by partition, packs them into groups of limited
+// size, and orders the groups.
 type grouper struct {
 	tbl      *table.Table
 	plan     *Plan
 	options  Options
 	overlaps overlapSelector
-	// coarseSpecs has the IDs of the previous specs whose files stay, because the current spec would divide them.
+	// coarseSpecs is true for the ID of each previous partition spec whose partitions the current spec would split,
+	// such as day(ts) before hour(ts). The files of such a spec are compacted within it.
 	coarseSpecs map[int]bool
 }
 
@@ -30,7 +32,7 @@ func newGrouper(tbl *table.Table, p *Plan) *grouper {
 	r := p.Request
 	out := &grouper{tbl: tbl, plan: p, options: r.Options, overlaps: overlapSelector{options: r.Options, sorting: r.Sorting}}
 
-	// In Iceberg, a new spec applies only to new writes. Dividing the history must be asked for.
+	// In Iceberg, a new spec applies only to new writes. Old partitions are split only if the user asks for that.
 	if !r.Options.RewriteAll {
 		out.coarseSpecs = make(map[int]bool)
 		for _, spec := range tbl.Metadata().PartitionSpecs() {
@@ -40,7 +42,8 @@ func newGrouper(tbl *table.Table, p *Plan) *grouper {
 	return out
 }
 
-// run sets Groups, Skipped and Reason from the loaded snapshot.
+// run fills in g.plan from its snapshot: the groups, the skipped files, the notes and, if there are no groups, the
+// reason.
 func (g *grouper) run() error {
 	p := g.plan
 	var skipped Skips
@@ -55,6 +58,7 @@ func (g *grouper) run() error {
 		}
 	}
 
+	// Leave out the partitions that writers are still writing to.
 	active := 0
 	partitions = slices.DeleteFunc(partitions, func(group *Group) bool {
 		skip := g.isActive(group)
@@ -62,6 +66,7 @@ func (g *grouper) run() error {
 		return skip
 	})
 
+	// Pack each partition's candidates into groups. Each group must justify a rewrite by itself, and fit in memory.
 	mostCandidates := 0
 	for _, all := range partitions {
 		mostCandidates = max(mostCandidates, len(all.Files)+all.heldBack.Files)
@@ -84,6 +89,7 @@ func (g *grouper) run() error {
 		}
 	}
 
+	// Order the groups, and explain the result. Options.MaxFiles may remove groups, even all of them.
 	found := len(p.Groups)
 	g.orderGroups()
 	p.Skipped = skipped
@@ -99,8 +105,11 @@ func (g *grouper) run() error {
 	return nil
 }
 
-// collectCandidates returns the candidate files in a deterministic order, with one group for each
-// set of files that may be rewritten together.
+// collectCandidates returns the files to rewrite as preliminary groups of unlimited size, usually one per partition, in
+// a deterministic order. The caller packs them into the final groups. Files that should be rewritten but cannot are
+// added to skipped.
+//
+// A preliminary group has no files if the tiers hold back all of them.
 func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	p, options := g.plan, g.options // A pointer into the grouper would keep the plan in memory.
 	schema := g.tbl.Schema()
@@ -113,6 +122,9 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	groups := make(map[groupKey]*Group)
 	others := make(map[*Group][]snapshot.File) // candidates only if they overlap
 	var out []*Group
+
+	// Evaluate each file, and assign it to the files that it may be merged with. A borrowed file is loaded only for
+	// reference, and this plan must not rewrite it.
 	for _, e := range p.Snapshot.Data {
 		if e.Borrowed {
 			continue
@@ -140,6 +152,7 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			continue
 		}
 
+		// Files that move to the current spec are repartitioned, so they share a group across their old partitions.
 		id := groupKey{spec: e.Spec(), lineage: f.FirstRowID != nil}
 		if !oldSpec {
 			id.key = e.PartitionKey
@@ -167,8 +180,8 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		}
 	}
 
-	// Leave out the candidates that are too large for their tier, add the other files that overlap too deeply, and put
-	// the files in order.
+	// Hold back the candidates that are too large for their tier. Then add the files that overlap too many others,
+	// which depends on the candidates that remain.
 	partitions := sync.OnceValue(p.Snapshot.ByPartition)
 	for _, group := range slices.Clone(out) {
 		p.HeldBack.Add(group.pickTier(p.files.addedAt))
@@ -194,7 +207,8 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	return slices.DeleteFunc(out, func(group *Group) bool { return len(group.Files)+group.heldBack.Files == 0 }), nil
 }
 
-// isActive reports whether g's partition was written to too recently to be compacted.
+// isActive reports whether group must be left alone because its partition was written to within
+// Options.MinPartitionIdle. It is false if the partition has reached Options.ActivePartitionThreshold small files.
 func (g *grouper) isActive(group *Group) bool {
 	var entries []*snapshot.Entry
 	small := group.heldBack.Files
@@ -206,7 +220,8 @@ func (g *grouper) isActive(group *Group) bool {
 	return g.plan.files.wasWrittenRecently(g.tbl, entries) && (threshold == 0 || small < threshold)
 }
 
-// orderGroups sorts the groups into execution order, applies MaxFiles, and assigns IDs.
+// orderGroups sorts the plan's groups into execution order, and assigns their IDs. It shortens or removes groups so
+// that together they have at most Options.MaxFiles files.
 func (g *grouper) orderGroups() {
 	p := g.plan
 	slices.SortStableFunc(p.Groups, func(a, b Group) int {
@@ -227,6 +242,7 @@ func (g *grouper) orderGroups() {
 			cmp.Compare(a.key, b.key), cmp.Compare(a.Files[0].Data.FilePath(), b.Files[0].Data.FilePath()))
 	})
 
+	// Of a group that exceeds the remaining limit, keep the first part that fits and is still worth rewriting.
 	if remaining := g.options.MaxFiles; remaining > 0 {
 		var kept []Group
 		for _, group := range p.Groups {
@@ -249,7 +265,8 @@ func (g *grouper) orderGroups() {
 	}
 }
 
-// noteUpsertSpec explains once why the files of a spec stay in it.
+// noteUpsertSpec adds a note to the plan, which explains that files stay in a previous partition spec because an upsert
+// job still writes with it. Each spec gets only one note.
 func (g *grouper) noteUpsertSpec(specID int) {
 	p := g.plan
 	last := p.Snapshot.LastUpsert(specID)
@@ -261,7 +278,8 @@ func (g *grouper) noteUpsertSpec(specID int) {
 	}
 }
 
-// droppedColumnReason returns why g can be rewritten neither within its previous spec nor into the current one, or "".
+// droppedColumnReason returns a reason to skip group if its rows must stay in a previous partition spec, but a source
+// column of that spec has been dropped. Otherwise it returns "".
 func (g *grouper) droppedColumnReason(group Group) string {
 	switch {
 	case !group.keepsSpec || !lacksSourceColumn(g.plan.files.specs[group.SpecID].PartitionSpec, g.tbl.Schema()):

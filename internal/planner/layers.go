@@ -9,26 +9,50 @@ import (
 	"compactor/internal/parquet/rowsort"
 )
 
-// layer is the range that a data file covers in its partition's sort order.
+// layer describes one data file for selectLayers: its range of sort keys and its size. Despite its name, it is a single
+// file of a layer (a sorted run), not the whole run.
 type layer struct {
 	rowsort.Range
-	file  *snapshot.File // nil if the file is already selected
+	file  *snapshot.File // nil if the file is rewritten in any case, such as a new small file
 	bytes int64
-	// start and end are the total sizes of the files that begin before this file begins and ends.
-	// They give positions in the sort order a numeric scale.
+	// start and end express the file's range as numbers, because keys of any type cannot be subtracted. With all files
+	// ordered by lower bound, start is the total size of the files before this file. end is the total size of the files
+	// that begin no later than this file ends.
 	start, end int64
 }
 
-// runSize estimates the fraction of the partition held by a sorted run of files like l. It is 1 if
-// l overlaps nothing, and near 0 if l is small or overlaps many files.
+// runSize estimates the size of the sorted run that the file l belongs to, as a fraction of the partition. Manifests do
+// not record runs, so it compares the file's size with that of all files that begin within its range, including itself.
+//
+// The result is 1 if no other file begins there, and 1/4 if three more files of the same size do. It is near 0 if l is
+// small or overlaps many files.
 func (l *layer) runSize() float64 { return l.cost(l.start) }
 
-// cost returns the bytes rewritten per unit of l's range from position at onward.
+// cost returns the price of removing the file l from the overlap: its size, divided by the length of the part of its
+// range that follows the position at. Positions are on the scale of l.start and l.end. A small file that reaches far is
+// the cheapest to merge.
 func (l *layer) cost(at int64) float64 { return float64(l.bytes) / float64(l.end-at) }
 
-// selectLayers returns the files to merge so that at most maxDepth overlap at any value. The merged
-// files count as one.
+// selectLayers chooses the files of a sorted partition to merge, so that at most maxDepth files contain any one key.
+// Each element of layers is one file. Elements with a nil file are rewritten in any case, and are not returned. All
+// rewritten files together count as one layer, because their outputs will not overlap. selectLayers reorders and
+// updates layers.
+//
+// For example, let maxDepth be 3. The partition has seven files of 512 MiB in three sorted runs, and has received a new
+// file N of 400 MiB:
+//
+//	keys    0         25        50        75       99
+//	run A   [---A1---][---A2---][---A3---][---A4---]
+//	run B   [--------B1--------][--------B2--------]
+//	run C   [------------------C-------------------]
+//	new     [------------------N-------------------]
+//
+// Sorting N alone would leave four files at every key, so one run must be merged with N. A takes 2 GiB and B takes 1
+// GiB, but C takes only 512 MiB, so the result is C. That is less than 1.5 times the size of N, so nothing is merged
+// early (see eagerMergeBytes). The rewrite of C and N reads 912 MiB of the partition's 3984 MiB, and leaves three
+// layers.
 func selectLayers(layers []*layer, maxDepth int) []*layer {
+	// Give each file's range a numeric start and end, so that the sizes of runs can be estimated.
 	slices.SortFunc(layers, func(a, b *layer) int { return cmp.Or(cmp.Compare(a.Low, b.Low), cmp.Compare(a.High, b.High)) })
 	offsets := make([]int64, len(layers)+1)
 	for i, l := range layers {
@@ -45,6 +69,8 @@ func selectLayers(layers []*layer, maxDepth int) []*layer {
 		}
 	}
 
+	// Find the least that must be merged. If that is much more than the new data, choose again with a budget for
+	// merging more.
 	merged := smallestRuns(layers, maxDepth, 0)
 	var needed int64
 	for _, l := range merged {
@@ -56,10 +82,15 @@ func selectLayers(layers []*layer, maxDepth int) []*layer {
 	return merged
 }
 
-// eagerMergeBytes returns how many bytes may be merged before it is necessary. It returns 0 while the
-// required merge is not much larger than the selected files, so a compaction costs about twice the
-// new data. Beyond that, merging only the smallest runs gets steadily more expensive. Eager merging
-// covers a different key range each time, so that no compaction has to merge everything.
+// eagerMergeBytes returns a budget in bytes for merging sorted files before the overlap limit requires it. needed is
+// the size of the files that the limit requires to be merged now. selectedBytes is the size of the files that are
+// rewritten in any case, usually the new data.
+//
+// The budget is 0 while needed is at most 1.5 times selectedBytes, so that a compaction costs about twice the new data.
+// Beyond that, merging only the smallest runs would get steadily more expensive, and the budget is twice needed. With 1
+// GiB of new data, a required merge of 1.5 GiB gets no budget, and one of 2 GiB gets 4 GiB.
+//
+// The budget is spent on a different key range each time, so that no compaction has to merge everything.
 func eagerMergeBytes(needed, selectedBytes int64) int64 {
 	if 2*needed <= 3*selectedBytes {
 		return 0
@@ -67,18 +98,23 @@ func eagerMergeBytes(needed, selectedBytes int64) int64 {
 	return 2 * needed
 }
 
-// smallestRuns returns the files of the smallest runs wherever the depth exceeds maxDepth. Up to
-// eagerBytes, it adds runs at most twice as large as the smaller runs combined. layers must be sorted
-// by lower bound.
+// smallestRuns returns the files to merge so that at most maxDepth files contain any one key. It walks through the keys
+// in ascending order. Wherever too many files overlap, it picks the files of the smallest sorted runs, which are the
+// cheapest to merge.
+//
+// eagerBytes is a budget for picking more files than necessary at those keys. Such a file is picked only if its run is
+// at most twice as large as the runs that are already merged there. layers must be sorted by lower bound, and have
+// start and end set.
 func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*layer) {
 	ends := slices.SortedFunc(slices.Values(layers), func(a, b *layer) int { return cmp.Compare(a.High, b.High) })
 	var (
-		open         []*layer // unmerged layers that cover the current value
-		merging      bool
-		mergedHigh   string  // highest upper bound of the merged layers
-		selectedSize float64 // run size of the selected files that cover the current value
+		open         []*layer // files that contain the current key and are not merged
+		merging      bool     // any file so far is merged
+		mergedHigh   string   // the highest upper bound of the merged files
+		selectedSize float64  // total runSize of the files at the current key that are rewritten in any case
 	)
 	for _, l := range layers {
+		// Advance to the key at which l begins. The depth can grow only at such keys.
 		for ; len(ends) > 0 && ends[0].High < l.Low; ends = ends[1:] {
 			if ends[0].file == nil {
 				selectedSize -= ends[0].runSize()
@@ -91,11 +127,14 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 			continue
 		}
 
+		// The merged files count as one layer, as far as their ranges reach.
 		open = append(slices.DeleteFunc(open, func(o *layer) bool { return o.High < l.Low }), l)
 		if len(open)+boolToInt(merging && mergedHigh >= l.Low) <= maxDepth {
 			continue
 		}
 
+		// Too many files overlap here. Merge the cheapest until the rest leave room for the outputs, and then continue
+		// within the budget.
 		slices.SortStableFunc(open, func(a, b *layer) int { return cmp.Compare(a.cost(l.start), b.cost(l.start)) })
 		n := 0
 		size := selectedSize

@@ -16,8 +16,9 @@ const (
 	LivePercent = 70
 )
 
-// MinMemory returns the smallest budget, in bytes, in which g can be rewritten. A row group is loaded whole,
-// and deleted rows take one bit for each row of their file.
+// MinMemory returns the least memory, in bytes, in which g can be rewritten, including headroom for the garbage
+// collector. The largest input row group must fit, because a row group is loaded whole. In addition, each file with
+// deletes takes one bit per row.
 func MinMemory(g Group) int64 {
 	const maxBytes = 1 << 50 // Manifests can claim anything.
 	var largest, bitmaps int64
@@ -30,14 +31,15 @@ func MinMemory(g Group) int64 {
 	return WithGCHeadroom(min(largest, maxBytes) + bitmaps + minRewriteBytes)
 }
 
-// NeedsFanout reports whether g's rows may belong to several partitions because of partition evolution.
+// NeedsFanout reports whether the rewrite of g may have to distribute rows over several partitions. That is the case if
+// the rows move from a previous partition spec to the current spec, and the current spec is partitioned.
 func NeedsFanout(tbl *table.Table, g Group) bool {
 	spec := tbl.Spec()
 	return g.SpecID != spec.ID() && !g.keepsSpec && !spec.IsUnpartitioned()
 }
 
-// LargestRowGroup returns the size of a file's largest row group, according to its split offsets.
-// A file without valid offsets counts as one row group.
+// LargestRowGroup returns the size in bytes of a file's largest row group, according to its split offsets. A file
+// without valid offsets counts as one row group.
 func LargestRowGroup(df iceberg.DataFile) int64 {
 	offsets := append(df.SplitOffsets(), df.FileSizeBytes())
 	largest := int64(0)
@@ -50,7 +52,8 @@ func LargestRowGroup(df iceberg.DataFile) int64 {
 	return largest
 }
 
-// WithGCHeadroom returns the memory needed to hold live bytes, including garbage collector headroom.
+// WithGCHeadroom returns the memory in bytes that a process needs for the given bytes of live data. It adds headroom
+// for the garbage collector, so 70 MiB of live data need 100 MiB.
 func WithGCHeadroom(live int64) int64 { return live * 100 / LivePercent }
 
 // Ratio returns part/whole, capped at 1. It returns 0 if whole is not positive.

@@ -18,18 +18,20 @@ import (
 
 // Merges is the work of merging position delete files.
 type Merges struct {
-	// Partitions can be merged. TooLarge were requested, but are skipped for lack of memory.
+	// Partitions has the merges to execute. A partition can have two: one of its partition-scoped delete files, and one
+	// of its file-scoped delete files.
 	Partitions []*PartitionDeletes
-	TooLarge   []Skip
+	// TooLarge lists the merges that Options.EagerDeletes requests, but that do not fit in memory.
+	TooLarge []Skip
 
 	memory, reserved int64 // see Options
 }
 
-// NewMerges plans the merges of the delete files in p's snapshot. Files that apply to the same data files are
-// merged by SplitByTier, once a partition has Options.MinInputFiles of them.
+// NewMerges plans the merging of position delete files in p's snapshot. Delete files that apply to the same data files
+// are merged in tiers (see SplitByTier), once a partition has Options.MinInputFiles files to merge.
 //
-// rewritten are groups to treat as committed. The result then predicts the merges that follow the rewrite, and must
-// not be executed.
+// rewritten is nil for merges that will be executed. Otherwise it has groups to treat as if they were committed. The
+// result then only predicts the merges that follow their rewrite, and must not be executed.
 func NewMerges(tbl *table.Table, p *Plan, rewritten []Group) Merges {
 	m := Merges{memory: p.Request.Options.Memory, reserved: p.Request.Options.Reserved}
 	if p.Snapshot == nil || len(p.Snapshot.Deletes.All) == 0 {
@@ -80,13 +82,13 @@ func (m Merges) Concurrency() int {
 // positionMemory is the memory in bytes per record during a merge.
 const positionMemory = 32
 
-// PartitionDeletes is one merge: position delete files of the same partition.
+// PartitionDeletes is a set of position delete files of one partition that are merged together.
 type PartitionDeletes struct {
 	Spec    iceberg.PartitionSpec
 	Deletes []*snapshot.Entry
-	// Data has at least the data files that the deletes can apply to.
+	// Data has all data files that Deletes can apply to, and may have others of the partition.
 	Data []*snapshot.Entry
-	// FileScoped reports whether each input and each output references a single data file.
+	// FileScoped reports whether each input references a single data file, and each output must do so too.
 	FileScoped bool
 }
 
@@ -105,17 +107,19 @@ func (d *PartitionDeletes) Bytes() (sum int64) {
 
 func entrySize(e *snapshot.Entry) int64 { return e.File.FileSizeBytes() }
 
-// minDeleteTier is the size in bytes below which a delete file costs no more than its request. Tiers of
-// smaller files would save no work, and add files to every query.
+// minDeleteTier is the size in bytes that any smaller delete file counts as when tiers are formed, so that no tiny file
+// is held back. Reading such a file costs no more than the request for it. Holding it back would save no work, and
+// would add a file to every query.
 const minDeleteTier = 32 << 10
 
-// mergeableDeletes returns the delete files that are not too large for the others.
+// mergeableDeletes returns the delete files that are worth merging now. It holds back files that are much larger than
+// the others; see SplitByTier.
 func mergeableDeletes(deletes []*snapshot.Entry) []*snapshot.Entry {
 	merge, _ := SplitByTier(deletes, func(e *snapshot.Entry) int64 { return max(minDeleteTier, entrySize(e)) })
 	return merge
 }
 
-// mergeMemory returns the bytes needed to hold the records of a merge.
+// mergeMemory returns the memory in bytes that merging d needs: for its delete records, and for two bits per data row.
 func (d *PartitionDeletes) mergeMemory() int64 {
 	var records int64
 	for _, e := range d.Deletes {
@@ -129,8 +133,9 @@ func (d *PartitionDeletes) mergeMemory() int64 {
 	return records*positionMemory + dataRows/4
 }
 
-// RefreshMerges continues merges in the snapshot of head, a later plan. An element of the result is nil if one
-// of its delete files is no longer live, or if they can no longer be merged.
+// RefreshMerges checks whether merges that were planned earlier are still valid in the snapshot of head, a later plan.
+// The result has one element for each merge, with the entries of that snapshot. An element is nil if one of the merge's
+// delete files is no longer live, or if the files can no longer be merged.
 func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*PartitionDeletes {
 	selector := newMergeSelector(tbl, head, nil)
 	out := make([]*PartitionDeletes, len(merges))
@@ -140,15 +145,15 @@ func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*
 	return out
 }
 
-// mergeSelector selects the delete files to merge.
+// mergeSelector selects the position delete files of a plan's snapshot that are merged.
 type mergeSelector struct {
 	eager     bool // see Options.EagerDeletes
 	tbl       *table.Table
 	plan      *Plan
 	specs     manifest.Specs
-	data      map[string][]*snapshot.Entry // by Entry.Scope, without the rewritten files
+	data      map[string][]*snapshot.Entry // data files by Entry.Scope, without the rewritten files
 	deletes   map[string][]*snapshot.Entry // position delete files, by path
-	positions map[string][]*snapshot.Entry // the same, by Entry.Scope
+	positions map[string][]*snapshot.Entry // position delete files, by Entry.Scope
 }
 
 func newMergeSelector(tbl *table.Table, p *Plan, rewritten []Group) *mergeSelector {
@@ -197,11 +202,15 @@ func (m *mergeSelector) positionMerges() (out []*PartitionDeletes) {
 	return out
 }
 
+// canMergePositions reports whether the delete files of s can be replaced safely: a manifest can be written for their
+// spec, and the merged files are known to delete the same rows.
 func (m *mergeSelector) canMergePositions(s *PartitionDeletes) bool {
 	return m.specs.UnwritableReason(s.Spec.ID()) == "" && m.plan.Snapshot.CanMerge(s.Deletes, s.Data)
 }
 
-// selectPositions returns the merges for all position deletes of a partition.
+// selectPositions decides which position delete files of one partition are merged with each other. all has every such
+// file of the partition. The result has at most two merges, because partition-scoped and file-scoped delete files are
+// usually merged separately.
 func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*PartitionDeletes) {
 	byFile := make(map[string][]*snapshot.Entry) // "" has the partition-scoped files
 	for _, e := range all.Deletes {
@@ -209,6 +218,8 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 		byFile[ref] = append(byFile[ref], e)
 	}
 
+	// All files take part in one merge if they change their form: to deletion vectors, or to the file granularity that
+	// the table asks for.
 	switch hasVectors, wantsFileScope := m.tbl.Metadata().Version() >= 3, property.HasFileGranularity(m.tbl); {
 	case hasVectors && !m.eager: // No writer can add more, and not every reader knows deletion vectors.
 		return nil
@@ -238,7 +249,9 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 	return out
 }
 
-// isSelected reports whether Options.Where and Options.MinPartitionIdle allow work on the given data files.
+// isSelected reports whether the delete files of a partition may be merged, given its data files. At least one data
+// file must belong to this plan and match Options.Where. The partition must also have been idle for
+// Options.MinPartitionIdle.
 func (m *mergeSelector) isSelected(data []*snapshot.Entry) bool {
 	isOwned := func(e *snapshot.Entry) bool { return !e.Borrowed && m.plan.Snapshot.Matches(e) }
 	return slices.ContainsFunc(data, isOwned) && !m.plan.files.wasWrittenRecently(m.tbl, data)
@@ -248,7 +261,8 @@ func (m *mergeSelector) isWorthwhile(merges []*PartitionDeletes) bool {
 	return countDeletes(merges) >= m.plan.Request.Options.MinInputFiles
 }
 
-// refresh implements RefreshMerges for one merge.
+// refresh returns the planned merge with the entries of m's snapshot. It returns nil if one of the delete files is no
+// longer live, or if the files can no longer be merged.
 func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
 	s := &PartitionDeletes{Spec: planned.Spec, FileScoped: planned.FileScoped, Data: m.data[planned.Deletes[0].Scope()]}
 	seen := make(map[string]bool)

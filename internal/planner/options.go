@@ -30,12 +30,15 @@ const (
 const DefaultStreamMaxAge = 30 * 24 * time.Hour
 
 const (
-	// batchMemoryDivisor limits a batch to a fraction of Options.Memory.
+	// batchMemoryDivisor limits the manifest entries that are planned at once to a quarter of Options.Memory.
 	batchMemoryDivisor = 4
-	minBatchFiles      = 1000
+	// minBatchFiles is the lowest default of Options.BatchFiles, however little memory there is.
+	minBatchFiles = 1000
 )
 
-// The default limit on equality delete files that are not converted grows with the data that must be rewritten to remove them.
+// These constants define how many unconverted equality delete files may accumulate before their data files are
+// rewritten, unless Options.DeleteFileThreshold is set. The limit grows with the data that must be rewritten: one
+// delete file per 4 MiB, but at least 20 and at most 1000. For 1 GiB of data, the limit is 256 delete files.
 const (
 	minDeleteFileLimit = 20
 	maxDeleteFileLimit = 1000
@@ -68,51 +71,56 @@ type Options struct {
 	MaxFileSize int64
 	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
 	MinInputFiles int
-	// RequireGain rewrites files for their size only if that lowers their [ReadCost.Scan] by about a tenth. Splitting
-	// a file never does. Small files that may lack the declared order are exempt.
+	// RequireGain rewrites files for their size only if that lowers their scan cost ([ReadCost.Scan]) by about a tenth.
+	// Oversized files are then not split, because that never lowers the cost. Small files that may lack the declared
+	// order are rewritten regardless of the gain.
 	RequireGain bool `json:",omitempty"`
-	// DeleteFileThreshold makes a file with at least this many delete files a candidate. 0 limits only
-	// unconverted equality delete files: to one per 4 MiB of the data that they apply to, at least 20 and at most 1000.
+	// DeleteFileThreshold makes a data file a candidate if at least this many delete files apply to it. If it is 0,
+	// only equality delete files that are not converted have a limit: one per 4 MiB of the data that they apply to, but
+	// at least 20 and at most 1000.
 	DeleteFileThreshold int
 	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors
 	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
 	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
 	// Unless the value is above the default, lower ratios apply to position deletes in quiet partitions and in old files.
 	DeleteRatioThreshold float64
-	// ConvertDeletes declares that the caller converts equality deletes; see [NewConversion]. They then
-	// make a file a candidate only through DeleteFileThreshold.
+	// ConvertDeletes declares that the caller converts equality deletes to position deletes; see [NewConversion].
+	// Equality deletes then cause no rewrite of a data file, unless they reach DeleteFileThreshold.
 	ConvertDeletes bool `json:",omitempty"`
-	// EagerDeletes converts equality deletes without waiting for more. It also merges as few as two position delete
-	// files, and combines those of different data files unless the table has file granularity. From format version 3,
-	// it replaces them with deletion vectors.
+	// EagerDeletes processes delete files now, instead of waiting until enough have accumulated. Equality deletes are
+	// converted at once. As few as two position delete files are merged, even if they reference different data files,
+	// unless the table has file granularity. From format version 3, position delete files are replaced with deletion
+	// vectors.
 	EagerDeletes bool `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
 	MaxGroupBytes int64
-	// MaxOverlap makes files candidates where more than this many overlap in the sort or clustering
-	// order; see Depth. At least two files per sort column are allowed. 0 disables the rule.
+	// MaxOverlap is the number of files in a sorted or clustered partition whose ranges may contain the same key. Where
+	// there are more, files of any size become candidates; see [sortorder.Depth]. In a sorted table, the limit is at
+	// least twice the number of sort columns. 0 disables the rule.
 	MaxOverlap int
-	// MaxOverlapBytes, if larger than MaxGroupBytes, replaces it for groups of overlapping files.
-	// The outputs of small groups would overlap again.
+	// MaxOverlapBytes limits the input size of a group that merges overlapping files, if it is larger than
+	// MaxGroupBytes. Such files need large groups, because the outputs of separate groups would overlap again.
 	MaxOverlapBytes int64
-	// MaxSortBytes, if larger than those limits, replaces them for sorted and clustered groups, as far
-	// as Memory allows.
+	// MaxSortBytes limits the input size of a sorted or clustered group, if it is larger than MaxGroupBytes and
+	// MaxOverlapBytes. Groups grow to this size only as far as Memory allows.
 	MaxSortBytes int64
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op. It is the only option that
 	// moves files into a finer partition spec, such as hour(ts) after day(ts), because that multiplies the files.
 	RewriteAll bool
 	// Where restricts the plan to files that may match a condition; see [filter.Parse] for the syntax.
 	Where string
-	// Now is the reference time for Where and MinPartitionIdle. The default is the current time.
+	// Now is the reference time for Where, MinPartitionIdle and the ages of files. The default is the current time.
 	Now time.Time
 	// MinPartitionIdle skips partitions written to within this duration, unless they have at least
 	// ActivePartitionThreshold small files. Snapshot timestamps decide, and compactions do not count
 	// as writes. 0 disables either rule.
 	MinPartitionIdle         time.Duration
 	ActivePartitionThreshold int
-	// StreamMaxAge is how long after an upsert with a previous partition spec the files of that spec stay
-	// in it. The default is DefaultStreamMaxAge. A negative value ignores upserts.
+	// StreamMaxAge is how long an upsert job counts as running after its last commit. While a job runs with a previous
+	// partition spec, the files of that spec stay in it, because the job's equality deletes would miss them in another
+	// spec. The default is DefaultStreamMaxAge. A negative value ignores upserts.
 	StreamMaxAge time.Duration `json:",omitempty"`
-	// MaxFiles bounds the data files that are read, over all groups. 0 sets no limit.
+	// MaxFiles limits the total number of input data files in all groups. 0 sets no limit.
 	MaxFiles int
 	// JobOrder is the execution order of groups. The default is OrderSmallFiles.
 	JobOrder string
@@ -126,11 +134,11 @@ type Options struct {
 	ClusterBy string
 	// Memory is the limit in bytes for one group, or 0 for no limit. Groups that need more are skipped.
 	Memory int64
-	// Reserved is the part of Memory that the caller needs, for example for upload buffers. Give the
-	// Rewriter the remainder.
+	// Reserved is the part of Memory, in bytes, that the caller needs, for example for upload buffers. The caller
+	// should give the engine's Rewriter only the remainder.
 	Reserved int64
-	// BatchFiles is the number of data and delete files that are planned at once. The default is one
-	// per 8 KiB of Memory.
+	// BatchFiles is the number of data and delete files that are planned at once. A table with more is planned in
+	// batches. The default is one file per 8 KiB of Memory, and at least 1000.
 	BatchFiles int
 }
 
@@ -156,12 +164,14 @@ func DefaultTargetFileSize(tbl *table.Table) int64 {
 	return table.WriteTargetFileSizeBytesDefault // A plan reports an invalid property.
 }
 
-// SmallFileSize returns minFileSize, or its default for the target size if it is zero.
+// SmallFileSize returns the size in bytes below which a file counts as small: minFileSize, or 75% of target if
+// minFileSize is 0.
 func SmallFileSize(minFileSize, target int64) int64 {
 	return cmp.Or(minFileSize, target*minFileSizePercent/100)
 }
 
-// withDefaults fills the zero values from the table and checks the rest.
+// withDefaults returns o with a default in place of each zero value that has one. The default target size comes from
+// tbl. It fails if the resulting options are invalid.
 func (o Options) withDefaults(tbl *table.Table) (Options, error) {
 	o.TargetFileSize = cmp.Or(o.TargetFileSize, DefaultTargetFileSize(tbl))
 	if o.Now.IsZero() {
@@ -212,18 +222,21 @@ func (o Options) validate() error {
 // turns off the lower thresholds for quiet partitions and old files.
 func (o Options) toleratesDeletes() bool { return o.DeleteRatioThreshold > defaultDeleteRatioThreshold }
 
-// overlapBytes caps the input of a group of overlapping files.
+// overlapBytes returns the maximum input size in bytes of a group that merges overlapping files.
 func (o Options) overlapBytes() int64 { return max(o.MaxGroupBytes, o.MaxOverlapBytes, o.MaxSortBytes) }
 
-// isOversized reports whether a file is above the maximum size and can be split. A single row cannot.
+// isOversized reports whether a data file should be split because it exceeds MaxFileSize. It is false for a file with a
+// single row, and with RequireGain, because splitting does not lower the scan cost.
 func (o Options) isOversized(df iceberg.DataFile) bool {
 	return !o.RequireGain && df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
-// hasWrongSize reports whether a data file is a candidate because of its size.
+// hasWrongSize reports whether a data file should be rewritten because it is too small or too large.
 //
-// A writer's file of medium size must not be rewritten for the gain of the tiny files next to it. The outputs of
-// earlier runs keep growing through the tiers until they are full.
+// Too small usually means below MinFileSize. With RequireGain, a writer's file must also be below a quarter of the
+// target size. Otherwise a medium file would be rewritten for a gain that comes only from the tiny files next to it.
+// Files that compactor wrote are exempt from that rule, so they keep growing through the tiers until they are
+// full-size.
 func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	limit := o.MinFileSize
 	if o.RequireGain && !isOutput(e) {
@@ -232,20 +245,22 @@ func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	return entrySize(e) < limit || o.isOversized(e.File)
 }
 
-// IsMedium reports whether a data file is below MinFileSize, but too large for a merge to pay, and cannot lack the
-// declared order. Both MinFileSize and TargetFileSize must be set.
+// IsMedium reports whether a data file is below MinFileSize, but is left alone because merging it would gain too
+// little. That requires RequireGain. It is false for a file that may lack the declared order, because sorting can
+// justify its rewrite. Both MinFileSize and TargetFileSize must be set.
 func (o Options) IsMedium(df iceberg.DataFile, declared sortorder.Sorting) bool {
 	e := &snapshot.Entry{File: df}
 	return entrySize(e) < o.MinFileSize && !o.hasWrongSize(e) && !lacksOrder(e, declared)
 }
 
-// memoryNeed returns the smallest limit, in bytes, with which g can be rewritten, and whether o allows that.
+// memoryNeed returns the lowest Options.Memory, in bytes, with which g can be rewritten, and whether o.Memory is
+// enough.
 func (o Options) memoryNeed(g Group) (need int64, fits bool) {
 	need = o.Reserved + MinMemory(g)
 	return need, o.Memory == 0 || need <= o.Memory
 }
 
-// memorySkipReason returns a reason if g does not fit in memory, or "".
+// memorySkipReason returns a message for the user if g cannot be rewritten within o.Memory, and otherwise "".
 func (o Options) memorySkipReason(g Group) string {
 	need, fits := o.memoryNeed(g)
 	if fits {
@@ -254,8 +269,9 @@ func (o Options) memorySkipReason(g Group) string {
 	return fmt.Sprintf("needs %d bytes of memory, but the limit is %d; raise --memory", need, o.Memory)
 }
 
-// fileMemorySkipReason is like memorySkipReason for a single file. It rounds the need up to a power of two, so that
-// similar files share a reason.
+// fileMemorySkipReason returns a message for the user if even f alone cannot be rewritten within o.Memory, and
+// otherwise "". The message rounds the required memory up to a power of two, so that similar files are reported
+// together.
 func (o Options) fileMemorySkipReason(f snapshot.File) string {
 	need, fits := o.memoryNeed(Group{Files: []snapshot.File{f}})
 	if fits {
@@ -265,7 +281,8 @@ func (o Options) fileMemorySkipReason(f snapshot.File) string {
 		textfmt.Bytes(o.Memory), textfmt.Bytes(int64(1)<<bits.Len64(uint64(need-1))))
 }
 
-// FilesPerBatch returns the number of manifest entries in a batch.
+// FilesPerBatch returns how many data and delete files may be planned at once: BatchFiles, or its default. A table with
+// more files is planned in batches. The result is math.MaxInt if neither BatchFiles nor Memory is set.
 func (o Options) FilesPerBatch() int {
 	switch {
 	case o.BatchFiles > 0:
@@ -285,9 +302,12 @@ func (o Options) Order() sortorder.Request {
 // Target is the desired output size and its acceptable range, in bytes.
 type Target struct{ Size, Min, Max int64 }
 
-// OutputCount returns the number of files to write for live bytes, such that the average size is in range
-// and closest to the target. It depends only on the total, so replanning gives the same count. The
-// margins allow for estimation error, because a file just below the minimum is a candidate again.
+// OutputCount returns the number of files to write for the given bytes of live rows, so that their average size is in
+// range and close to the target. It depends only on the total, so planning again gives the same count.
+//
+// A file just below the minimum would be rewritten again, and live is only an estimate. The range is therefore narrowed
+// by 5% of the target at each end. With the default sizes, it is 410 to 896 MiB. Then 1200 MiB give two files of 600
+// MiB, but 800 MiB give one file, because two files of 400 MiB would be too small.
 func (t Target) OutputCount(live int64) int {
 	if live <= 0 {
 		return 0
@@ -299,8 +319,9 @@ func (t Target) OutputCount(live int64) int {
 	return int(n)
 }
 
-// exceedsDefaultLimit reports whether a number of delete files justifies rewriting the given bytes.
-// An explicit DeleteFileThreshold replaces this rule.
+// exceedsDefaultLimit reports whether there are enough equality delete files to justify rewriting the data that they
+// apply to, whose size is bytes. That takes one delete file per 4 MiB, but at least 20 and at most 1000. It is always
+// false if DeleteFileThreshold is set, which replaces this rule.
 func (o Options) exceedsDefaultLimit(deleteFiles int, bytes int64) bool {
 	limit := min(maxDeleteFileLimit, max(minDeleteFileLimit, bytes/deleteFileCost))
 	return o.DeleteFileThreshold == 0 && int64(deleteFiles) >= limit

@@ -12,12 +12,16 @@ import (
 	"compactor/internal/iceberg/sortorder"
 )
 
-// Most tables declare no sort order, but their rows have one, and queries prune on it. Appended files keep the order of
-// their commits. Updates break that order, so an updated partition follows its observed order: the column that
-// sortorder.Sample.Observe finds. So does any partition of a table with identifier fields, because an update leaves no
-// trace if its snapshot has expired, or if it consists of a delete and an append.
+// Most tables declare no sort order, but their rows have one, and queries rely on it to skip files. A rewrite should
+// keep that order.
+//
+// If a partition is only appended to, it is enough to keep its files in the order of their commits. Updates break that
+// order, so an updated partition follows its observed order: the column that sortorder.Sample.Observe finds.
+//
+// In a table with identifier fields, every partition is treated as updated. An update leaves no trace if its snapshot
+// has expired, or if it consists of a delete and an append.
 
-// compareCommits orders files as they were written.
+// compareCommits is a comparison function that sorts data files in the order in which they were written, oldest first.
 func (e *evaluator) compareCommits(a, b *snapshot.Entry) int {
 	if a.Sequence != b.Sequence {
 		return cmp.Compare(a.Sequence, b.Sequence)
@@ -32,7 +36,9 @@ func (e *evaluator) compareCommits(a, b *snapshot.Entry) int {
 	return cmp.Or(cmp.Compare(a.Position, b.Position), cmp.Compare(a.Path(), b.Path()))
 }
 
-// HasUpdates reports whether rows of the data files are deleted, or a writer has added one in place of other files.
+// HasUpdates reports whether the given data files show signs of updates, as opposed to appends only. Either a delete
+// file applies to one of them, or one was added by a commit that may have replaced other files, such as a copy-on-write
+// update.
 func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
 	return slices.ContainsFunc(data, func(e *snapshot.Entry) bool {
 		s := p.files.commits[e.SnapshotID]
@@ -40,7 +46,8 @@ func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
 	})
 }
 
-// OrderNotes names the orders that the plan has observed, and gives advice where it has found none.
+// OrderNotes returns notes for the user about tables without a declared sort order. The notes name each column whose
+// observed order the groups keep. If a partition was examined and showed no order, a note suggests declaring one.
 func (p *Plan) OrderNotes() (notes []string) {
 	for _, g := range p.Groups {
 		id, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
@@ -54,14 +61,17 @@ func (p *Plan) OrderNotes() (notes []string) {
 	return slices.Compact(notes)
 }
 
-// minOrderedBytes is the size below which the order within a file is of no use to readers.
+// minOrderedBytes is the rewrite size below which the order of rows is of no use to readers, so that it is not worth
+// observing.
 const minOrderedBytes = 1 << 20
 
-// Unobserved returns the data files of each updated partition whose order could affect the plan, but is not in
-// Request.Observed. The caller should add those orders and plan again.
+// Unobserved returns the partitions whose observed order the planner still needs, each as its data files from oldest to
+// newest. These are updated partitions of a table without a declared order. The caller should find their orders, add
+// them to Request.Observed, and plan again.
 //
-// That takes column bounds, which are slow to read. It is not necessary for the merge of a tier: its output has the same
-// bounds in any order, and will be merged again.
+// Finding an order takes column bounds, which are slow to read. A partition is therefore returned only if the plan
+// rewrites enough of it: Options.MinFileSize, or half of its bytes and at least minOrderedBytes. A smaller merge needs
+// no order, because its single output has the same bounds in any order, and will be merged again.
 func (p *Plan) Unobserved() (partitions [][]*snapshot.Entry) {
 	o := p.Request.Options
 	if len(p.Groups) == 0 || len(p.Request.Sorting.Keys) > 0 || o.Strategy == sortorder.StrategyBinpack {
@@ -88,10 +98,11 @@ func (p *Plan) Unobserved() (partitions [][]*snapshot.Entry) {
 	return partitions
 }
 
-// keyRanges indexes the ranges of a partition's data files in its observed order.
+// keyRanges indexes the data files of a partition by their ranges in the column of its observed order. It serves to
+// find files whose rows updates have scattered; see isScattered.
 type keyRanges struct {
-	files      []*snapshot.Entry // by lower bound
-	lowestHigh []string          // among files[i:]
+	files      []*snapshot.Entry // sorted by lower bound, without the files that have no bounds
+	lowestHigh []string          // lowestHigh[i] is the lowest upper bound among files[i:]
 }
 
 func newKeyRanges(data []*snapshot.Entry) keyRanges {
@@ -108,14 +119,16 @@ func newKeyRanges(data []*snapshot.Entry) keyRanges {
 	return k
 }
 
-// firstAbove returns the index of the first file that begins after key, and whether there is one.
+// firstAbove returns the index in k.files of the first file whose lower bound is above key, and whether there is such a
+// file.
 func (k keyRanges) firstAbove(key string) (int, bool) {
 	i := sort.Search(len(k.files), func(i int) bool { return k.files[i].Ranges[0].Low > key })
 	return i, i < len(k.files)
 }
 
-// isScattered reports whether the range of f covers another file and extends into a third, so that no sequence of
-// whole files is in order.
+// isScattered reports whether the rows of f are spread so widely that they must be sorted to keep the partition's
+// order. That is the case if the range of f covers another file and extends into a third, because no sequence of whole
+// files is then in order. For example, a file with the keys 5-25 is scattered next to files with 10-19 and 20-29.
 func (k keyRanges) isScattered(f snapshot.File) bool {
 	span := f.Entry.Ranges[0]
 	covered, found := k.firstAbove(span.Low)
@@ -126,12 +139,14 @@ func (k keyRanges) isScattered(f snapshot.File) bool {
 	return found && k.files[next].Ranges[0].Low <= span.High
 }
 
-// followObservedOrder decides how the candidates of g keep its observed order. data are the files of the partition, and
-// outputs are the full-size files of earlier runs. The result is as for overlapSelector.addTo.
+// followObservedOrder makes group keep the observed order of its partition, which must be in group.Sorting. data has
+// all files of the partition, and outputs has the full-size files that earlier runs wrote. Outputs that overlap too
+// many files are added to group, or returned as a separate group if they do not fit. Otherwise the result is nil.
 //
-// Usually it is enough to splice the files in that order. Rows are sorted only where updates have scattered them.
-// Merging such rows yields files that span the partition, so their overlap is limited as in a sorted table. The files
-// of writers are not rewritten for that, because the order is not one that the table's owner asked for.
+// Usually it is enough to splice the files in the observed order, and group.Sorting is cleared. Rows are sorted only
+// where updates have scattered them. Sorting such rows yields files that span the partition, so their overlap is
+// limited as in a sorted table. The files of writers are never rewritten for overlap, because the table's owner did not
+// ask for this order.
 func (g *grouper) followObservedOrder(group *Group, data []*snapshot.Entry, outputs []snapshot.File) (separate *Group) {
 	group.isObserved = true
 	candidates := len(group.Files)
@@ -142,7 +157,8 @@ func (g *grouper) followObservedOrder(group *Group, data []*snapshot.Entry, outp
 	return separate
 }
 
-// observedColumn returns the field ID of the observed order in which g is sorted, or 0.
+// observedColumn returns the field ID of the column by which g's rows are sorted to keep an observed order. It returns
+// 0 if the rows are not sorted, or are sorted in a declared order.
 func (g Group) observedColumn() int {
 	if !g.isObserved || len(g.Sorting.Keys) == 0 {
 		return 0

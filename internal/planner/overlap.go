@@ -12,8 +12,8 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// overlapSelector selects files that are rewritten only because they overlap, and remembers what it had to
-// leave unmerged.
+// overlapSelector selects the files of a sorted or clustered table that are rewritten only because their key ranges
+// overlap too many others. It also counts the overlap that it cannot remove, for the explanation of an empty plan.
 type overlapSelector struct {
 	options Options
 	sorting sortorder.Sorting
@@ -22,17 +22,18 @@ type overlapSelector struct {
 	unmergedLayers int // layers of a clustered table that are too large to merge
 }
 
-// addTo adds to g the files in others that overlap too deeply. Where more than MaxOverlap
-// files cover a value, the smallest sorted runs are merged, as in an LSM tree. A row is rewritten
-// when it moves to a run about twice as large, so the long-term cost follows the ingested data
-// rather than the table size.
+// addTo adds files from others to g, so that at most MaxOverlap files contain any one key after the rewrite. g has the
+// files of a partition that are rewritten in any case, and others has its remaining files.
 //
-// If the result is too large for one group, the overlapping files are returned as a separate group.
-// Splitting by size would merge the unsorted files only with each other. Overlapping files that do
-// not fit in memory are left as they are, because merging them is optional.
+// The smallest sorted runs are merged, as in an LSM tree; selectLayers has an example. A row is rewritten when it moves
+// to a run about twice as large, so the long-term cost follows the ingested data rather than the table size.
+//
+// The result is usually nil. If g would become too large, the overlapping files are returned as a separate group
+// instead. Splitting the enlarged group by size would merge the unsorted files only with each other. Overlapping files
+// that do not fit in memory are left as they are, because merging them is optional.
 func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Group) {
-	// Until the selected files can fill an output, they do not count. Otherwise a table that is at the
-	// limit would merge a full-size file with every few new rows.
+	// The files of g count as a new layer only once they can fill an output. Otherwise a table that is at the limit
+	// would merge a full-size file with every few new rows.
 	if dataBytes(g.Files) < s.options.MinFileSize && len(s.pick(g, nil, others)) == 0 {
 		return nil
 	}
@@ -41,6 +42,8 @@ func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Gro
 		return nil
 	}
 
+	// Prefer a single group. If it would exceed the size or memory limit, and g is worth rewriting by itself, pick the
+	// overlapping files again as if g did not exist.
 	g.markOverlapping(picked)
 	all, _ := g.WithFiles(slices.Concat(g.Files, picked))
 	fits := s.options.memorySkipReason(all) == ""
@@ -59,7 +62,8 @@ func (s *overlapSelector) addTo(g *Group, others []snapshot.File) (separate *Gro
 	return nil
 }
 
-// pick returns the files in others to merge with the already selected files.
+// pick returns the files in others that must be merged to keep the overlap of g's partition within the limit. selected
+// has the files that are rewritten in any case, and may be nil. g only provides the order.
 func (s *overlapSelector) pick(g *Group, selected, others []snapshot.File) []snapshot.File {
 	var picked []snapshot.File
 	if len(others) > 0 && g.Sorting.Keys[0].Curve != nil {
@@ -74,8 +78,9 @@ func (s *overlapSelector) pick(g *Group, selected, others []snapshot.File) []sna
 				layers = append(layers, &layer{Range: f.Entry.Ranges[0], bytes: f.Data.FileSizeBytes(), file: &f})
 			}
 		}
-		// Each column may add two files at a value, because a file has one pair of bounds for each.
-		// In an observed order, the files of writers are a further layer.
+		// The limit is at least two files per sort column. A file has separate bounds for each column, so even sorted
+		// files can seem to overlap that much. In an observed order, the files of writers take up one of the allowed
+		// layers.
 		for _, l := range selectLayers(layers, max(s.options.MaxOverlap-boolToInt(g.isObserved), 2*len(g.Sorting.Keys))) {
 			picked = append(picked, *l.file)
 		}
@@ -84,8 +89,9 @@ func (s *overlapSelector) pick(g *Group, selected, others []snapshot.File) []sna
 	return picked
 }
 
-// canNarrow reports whether sorting can narrow a file's range. If a sorted file has no bounds, its
-// outputs would have none either.
+// canNarrow reports whether sorting the rows of f again can give files with narrower key ranges. If not, merging f for
+// its overlap would be repeated in every run. It is false if the range is already minimal, such as a single key. It is
+// also false for a file that may be sorted but has no bounds, because its outputs would have none either.
 func (s *overlapSelector) canNarrow(f snapshot.File) bool {
 	id := f.Data.SortOrderID()
 	r := f.Entry.Ranges[0]
@@ -95,8 +101,8 @@ func (s *overlapSelector) canNarrow(f snapshot.File) bool {
 	return !r.Tight && (r.Known || !maybeSorted)
 }
 
-// explain returns a suffix for Plan.Reason that explains why overlapping files are not merged.
-// It returns "" for unsorted tables.
+// explain returns a suffix for Plan.Reason that states the measured overlap, depths, and why no files are merged to
+// reduce it. It returns "" if depths is empty, as for an unsorted table.
 func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 	if len(depths) == 0 {
 		return ""

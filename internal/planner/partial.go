@@ -11,14 +11,19 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// A partial snapshot is enough for the work of most scheduled runs, which merge new small files. Any other work
-// that it shows is left to a full plan.
+// A partial snapshot omits the cold manifests, in which an earlier run has left no work (see snapshot.Cold). That is
+// enough for most scheduled runs, which only merge new small files. If a partial snapshot shows any other work, the
+// table is planned again in full, from all manifests.
 
-// maxUnplannedDeletes is the number of delete files that a partition may receive between full plans.
+// maxUnplannedDeletes is the number of new delete files in one partition that makes a run read all manifests, instead
+// of only the recently changed ones. Only deletes that may apply to files in the skipped manifests count.
 const maxUnplannedDeletes = 20
 
-// ColdOptions returns the options that keep those manifests hot that the next plans of tbl need. previous may be nil.
-// wasPartial reports whether the latest plan skipped any manifest.
+// ColdOptions returns the options for snapshot.FindCold, which decides after a compaction which manifests later runs
+// may skip. The options protect manifests with recently added small files, which the next plans are likely to merge.
+//
+// previous is the last result of FindCold. wasPartial reports whether the latest plan skipped any manifest. previous
+// may be nil only if wasPartial is false.
 func (o Options) ColdOptions(tbl *table.Table, previous *snapshot.Cold, wasPartial bool) snapshot.ColdOptions {
 	out := snapshot.ColdOptions{
 		Known:       previous,
@@ -32,8 +37,9 @@ func (o Options) ColdOptions(tbl *table.Table, previous *snapshot.Cold, wasParti
 	return out
 }
 
-// HasRecentWrites reports whether a table is not quiet. A quiet table is planned in full, so that it ends up as it
-// would without cold manifests.
+// HasRecentWrites reports whether a commit may have changed the table's rows within the 31 hours (quietPeriod) before
+// now. Only such a table may be planned without reading all manifests. A quiet table is planned in full, so that it
+// ends up as if no manifest had ever been skipped.
 func HasRecentWrites(meta table.Metadata, now time.Time) bool {
 	for s := range history.Ancestry(meta, meta.CurrentSnapshot()) {
 		if now.Sub(time.UnixMilli(s.TimestampMs)) >= quietPeriod {
@@ -46,7 +52,10 @@ func HasRecentWrites(meta table.Metadata, now time.Time) bool {
 	return false
 }
 
-// HasAged reports whether time alone may have created work in an unchanged table since a plan was made.
+// HasAged reports whether the passing of time since plannedAt may have made work due, even if the table has not
+// changed. That is the case if a snapshot has since reached an age at which a rule changes: partitions become quiet,
+// equality deletes must be converted, or minPartitionIdle ends. A scheduled run then plans again instead of skipping
+// the step.
 func HasAged(meta table.Metadata, minPartitionIdle time.Duration, plannedAt time.Time) bool {
 	now := time.Now()
 	for _, s := range meta.Snapshots() {
@@ -59,13 +68,17 @@ func HasAged(meta table.Metadata, minPartitionIdle time.Duration, plannedAt time
 	return false
 }
 
-// limitToPartial removes the groups that depend on unread manifests, and sets NeedsFullPlan.
+// limitToPartial restricts a plan that skipped some manifests to the groups that can be decided without them. It sets
+// NeedsFullPlan if it removes a group, if files were skipped, or if new deletes may call for work on the unread files.
 func (p *Plan) limitToPartial() {
 	groups := len(p.Groups)
 	p.Groups = slices.DeleteFunc(p.Groups, p.dependsOnUnread)
 	p.NeedsFullPlan = len(p.Groups) < groups || len(p.Skipped) > 0 || p.hasUnplannedDeletes()
 }
 
+// dependsOnUnread reports whether the decision to rewrite g needs the manifests that a partial snapshot skipped. A
+// plain merge of small files does not. The manifests are needed if a file is not small, if a file may be listed in them
+// too, or if g has deletes and is large enough to need the partition's observed order.
 func (p *Plan) dependsOnUnread(g Group) bool {
 	if p.Request.Options.MinPartitionIdle > 0 { // The partition's latest write may be unread.
 		return true
@@ -76,7 +89,8 @@ func (p *Plan) dependsOnUnread(g Group) bool {
 	})
 }
 
-// hasUnplannedDeletes reports whether the deletes of unread files may call for a rewrite, a merge or a conversion.
+// hasUnplannedDeletes reports whether a plan that skipped some manifests has found deletes that justify reading them
+// all. Such deletes may call for a rewrite, a merge or a conversion that involves the unread data files.
 func (p *Plan) hasUnplannedDeletes() bool {
 	counts := make(map[string]int)
 	equalityFiles := 0
@@ -88,7 +102,8 @@ func (p *Plan) hasUnplannedDeletes() bool {
 		equalityFiles += boolToInt(d.File.ContentType() == iceberg.EntryContentEqDeletes)
 	}
 
-	// Only a full plan can tell whether a conversion is cheap. Once it has let deletes wait, the totals decide.
+	// Only a full plan can tell whether a conversion is cheap, so it is needed if all equality deletes are new. If some
+	// are older, a full plan has already let them wait, and the table's totals decide.
 	if p.Request.Options.ConvertDeletes && equalityFiles > 0 && equalityFiles == p.Live.EqualityFiles {
 		return true
 	}

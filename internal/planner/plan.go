@@ -30,43 +30,47 @@ type Plan struct {
 	Skipped []Skip
 	// Reason explains why Groups is empty. It has no meaning if there are groups.
 	Reason string
-	// HeldBack counts the small files that are left alone to save work. Refresh does not set it.
+	// HeldBack counts the small files that are not merged yet, because they are much larger than the other small files
+	// of their partitions. Refresh does not set it.
 	HeldBack HeldBack
-	// Notes explain why files stay in a previous partition spec, or are rewritten with few deletes. Refresh does not set them.
+	// Notes are messages for the user. They explain why files stay in a previous partition spec, or why files with few
+	// deletes are rewritten. Refresh does not set them.
 	Notes []string
 	// Unused lists delete files that apply to no data file. The next commit removes them.
 	Unused []iceberg.DataFile
 	// Malformed maps manifests that readers reject to the reason. The next commit rewrites them.
 	Malformed map[string]string
-	// Live describes the whole table.
+	// Live counts the live files, bytes and rows of the whole table, even if the plan covers only a part.
 	Live snapshot.Totals
-	// SplitSort reports where the limits on group size weaken the sort. Refresh does not set it.
+	// SplitSort counts the partitions that are too large to be sorted as one group. Refresh does not set it.
 	SplitSort SplitSort
-	// NeedsFullPlan reports whether a partial snapshot shows work for which all manifests must be read.
+	// NeedsFullPlan reports whether the plan skipped some manifests, and found work that it cannot decide without them.
+	// The caller should then plan again from all manifests.
 	NeedsFullPlan bool
 
-	// Snapshot has all live files, or those of the batch if IsBatch is true. It is nil if the table has
-	// no snapshot or is skipped.
+	// Snapshot has the live files that were loaded: all of them, unless the plan covers one batch of a large table or
+	// skipped some manifests. It is nil if the table has no snapshot or is skipped.
 	Snapshot *snapshot.Snapshot
 	// Loader has read Snapshot, and can read its successors. Package tableplan sets and uses it.
 	Loader *snapshot.Loader
-	// Request is what the plan was made for.
+	// Request has the options and the sort order that the plan was made with.
 	Request Request
 
-	specID int
+	specID int        // the table's current partition spec when the plan was made
 	files  *evaluator // nil if Snapshot is nil
 }
 
-// New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. Unless r has a
-// SkipReason, s must have the ranges for r.Sorting and r.Observed, and the selection for r.Where.
+// New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. New reads nothing.
+// Unless r has a SkipReason, the caller must have called s.ReadRanges for the orders in r.Sorting and r.Observed, and
+// s.Select for r.Where.
 //
-// The plan is deterministic. Files of a partition are in its observed order, or else in the order of their commits.
-// By default, groups are ordered by descending small file count, descending size, then partition.
-// A file is never split across groups. A group never mixes partition specs, partitions of the
-// current spec, or files with and without row IDs.
+// The plan is deterministic. Files of a partition are in its observed order, or else in the order of their commits. By
+// default, groups are ordered by descending small file count, descending size, then partition. A file is never split
+// across groups. A group never mixes partition specs, partitions of the current spec, or files with and without row
+// IDs.
 //
-// An unsupported table yields a plan with a Reason and no groups. New fails only if the deletes of a data
-// file contradict each other.
+// An unsupported table yields a plan with a Reason and no groups. New fails only if the deletes of a data file
+// contradict each other.
 func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
 	p := newEmptyPlan(tbl, r, s)
 	if p.Snapshot == nil {
@@ -75,6 +79,8 @@ func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
 	if err := newGrouper(tbl, p).run(); err != nil {
 		return nil, err
 	}
+
+	// The groups were formed as if s were complete. Keep only those that the skipped manifests cannot affect.
 	if s.IsPartial() {
 		p.limitToPartial()
 	}
@@ -133,17 +139,18 @@ func (p *Plan) SkipReason(e *snapshot.Entry) (string, error) {
 	return reason, nil
 }
 
-// IsSmall reports whether a file size is below the plan's minimum.
+// IsSmall reports whether a file of the given size is below the plan's Options.MinFileSize.
 func (p *Plan) IsSmall(bytes int64) bool { return bytes < p.Request.Options.MinFileSize }
 
-// IsBatch reports whether the plan covers only a part of the table.
+// IsBatch reports whether the plan covers only one batch: a part of a table that has too many files to be planned in
+// memory at once.
 func (p *Plan) IsBatch() bool { return p.Loader != nil && p.Loader.IsBatch() }
 
 // StreamMaxAge returns the plan's Options.StreamMaxAge.
 func (p *Plan) StreamMaxAge() time.Duration { return p.Request.Options.StreamMaxAge }
 
-// SortedBy describes the sort order of the outputs, or the observed orders in which groups are sorted. It returns ""
-// if rows keep their input order.
+// SortedBy describes the order in which the outputs are sorted, for reports. If partitions are sorted in different
+// observed orders, it joins them with "or". It returns "" if rows keep their input order.
 func (p *Plan) SortedBy() string {
 	orders := map[string]bool{p.Request.Sorting.String(): true}
 	for _, g := range p.Groups {
@@ -153,8 +160,8 @@ func (p *Plan) SortedBy() string {
 	return strings.Join(slices.Sorted(maps.Keys(orders)), " or ")
 }
 
-// Overlap returns the overlap of the snapshot's files in the output order. It returns nil if there is
-// no order, or if the snapshot has only a part of the table.
+// Overlap measures how much the key ranges of the snapshot's data files overlap, in the declared sort or clustering
+// order. It returns nil if there is no such order, or if only a part of the table was loaded.
 func (p *Plan) Overlap(tbl *table.Table) *sortorder.Overlap {
 	out := sortorder.NewOverlap(tbl.Metadata(), p.Request.Sorting)
 	if out == nil || p.Snapshot == nil || p.Snapshot.IsBatch() || p.Snapshot.IsPartial() {
@@ -166,13 +173,15 @@ func (p *Plan) Overlap(tbl *table.Table) *sortorder.Overlap {
 	return out
 }
 
-// SplitSort describes the partitions that are sorted in several groups, whose outputs may overlap.
+// SplitSort describes the partitions that are too large to be sorted as one group. Each of their groups is sorted
+// separately, so the outputs of different groups may overlap.
 type SplitSort struct {
 	Partitions  int
 	MaxGroups   int  // the most groups in one partition
 	MemoryBound bool // Options.Memory made some groups smaller than Options.MaxSortBytes
 }
 
+// add records one partition that is sorted in the given number of groups.
 func (s *SplitSort) add(groups int, memoryBound bool) {
 	s.Partitions++
 	s.MaxGroups = max(s.MaxGroups, groups)

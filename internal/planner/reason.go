@@ -7,20 +7,22 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// A table is over-partitioned if it has many partitions, and their mean size is a small fraction of the target file size.
+// A table is over-partitioned if it has at least manyPartitions partitions, and their mean size is below
+// 1/tinyPartitionsIn of the target file size. That is 8 MiB by default.
 const (
 	manyPartitions   = 20
 	tinyPartitionsIn = 64 // partitions per file of the target size
 )
 
-// Partitioning describes how a table's data files are partitioned.
+// Partitioning has the counts that show whether a table is over-partitioned; see Advice.
 type Partitioning struct {
 	Partitions     int
-	Files, Bytes   int64
-	OlderSpecFiles int64 // that stay in another spec than the current one
+	Files, Bytes   int64 // of all data files
+	OlderSpecFiles int64 // data files that stay in a previous partition spec
 }
 
-// Advice describes partitions that are too small for compaction to help, given the target file size, or returns "".
+// Advice returns a message that suggests a coarser partition spec if the partitions are too small for compaction to
+// help. Otherwise it returns "". target is the target file size in bytes.
 func (p Partitioning) Advice(target int64) string {
 	hasChangedSpec := 2*p.OlderSpecFiles > p.Files // Another change would not affect those files either.
 	if hasChangedSpec || p.Partitions < manyPartitions || p.Bytes/int64(p.Partitions) >= target/tinyPartitionsIn {
@@ -30,8 +32,9 @@ func (p Partitioning) Advice(target int64) string {
 		textfmt.Count(p.Partitions, "partition"), textfmt.Bytes(p.Bytes/int64(p.Partitions)))
 }
 
-// emptyReason explains why there are no groups, and names the nearest thresholds with their flags.
-// mostCandidates is the largest number of candidates in a partition. active counts the skipped partitions.
+// emptyReason returns a message that tells the user why the plan has no groups. It names the thresholds that were not
+// reached, and their flags. mostCandidates is the largest number of candidate files in any partition. active counts the
+// partitions that were skipped because of recent writes.
 func (g *grouper) emptyReason(mostCandidates, active int) string {
 	p, o := g.plan, g.options
 	var reason string
@@ -78,6 +81,8 @@ func (g *grouper) hasTwoSmallFiles() bool {
 	return false
 }
 
+// explainDeletes returns a suffix for Plan.Reason that compares the ratio of deleted rows with its threshold. It
+// returns "" if no rows are deleted, or if the threshold was reached.
 func (g *grouper) explainDeletes() string {
 	ratio, threshold := g.plan.files.closestDeleteRatio()
 	if ratio == 0 || ratio >= threshold {
@@ -97,6 +102,8 @@ func (g *grouper) explainDeletes() string {
 	return clause
 }
 
+// explainPartitions returns a suffix for Plan.Reason if files stay in a previous partition spec, or if the partitions
+// are too small for compaction to help. Otherwise it returns "".
 func (g *grouper) explainPartitions() (clauses string) {
 	p := Partitioning{Partitions: len(g.plan.Snapshot.ByPartition()), Files: int64(len(g.plan.Snapshot.Data)), Bytes: g.plan.Live.Bytes}
 	for _, e := range g.plan.Snapshot.Data {

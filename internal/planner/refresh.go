@@ -13,12 +13,12 @@ import (
 
 const reasonChanged = "other writers have changed the planned files"
 
-// Refresh continues the groups of p in s, a later snapshot of the table. r is the result of Request.Reapply.
-// Groups keep their order and IDs, and their deletes are recomputed. New files are ignored.
+// Refresh returns a plan with the groups of p, brought up to date with s, a later snapshot of the table. r is the
+// result of Request.Reapply. Groups keep their order and IDs, and their deletes are recomputed. New files are ignored.
 //
-// A group continues without the files that other writers have removed, and ends if the rest cannot be merged. It
-// moves to Skipped if one of its files can no longer be rewritten, or if the partition spec or sort order changed.
-// Refresh does not modify p.
+// A group continues without the files that other writers have removed, and is dropped if the rest is not worth
+// rewriting. It moves to Skipped if one of its files can no longer be rewritten, or if the partition spec or sort order
+// changed. Refresh does not modify p.
 func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan, error) {
 	next := newEmptyPlan(tbl, r, s)
 	if next.Snapshot == nil {
@@ -27,6 +27,8 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 
 	var skipped Skips
 	for _, g := range p.Groups {
+		// Skip the group if its outputs would get an outdated order or spec. Rows must also not leave a spec that an
+		// upsert job now uses, because the job's equality deletes would miss them.
 		lostColumn := false
 		if id := g.observedColumn(); id != 0 {
 			g.Sorting = sortorder.ByColumn(next.files.schema, id) // Its type may have been promoted.
@@ -45,6 +47,8 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 			continue
 		}
 
+		// Leave out the files that are gone, or that were added again with another sequence number or spec. Then look
+		// up the current deletes of the others.
 		g, hasWork := g.without(func(f snapshot.File) bool {
 			entry := s.ByPath[f.Data.FilePath()]
 			return entry == nil || entry.Sequence != f.SequenceNumber || entry.Spec() != g.SpecID
@@ -70,7 +74,8 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 	return next, nil
 }
 
-// rebind rebuilds g from the entries of another snapshot that has all of its files, or returns a reason to skip it.
+// rebind returns g with the manifest entries and deletes that its files have in the snapshot of v. All files of g must
+// be live in that snapshot. The string is a reason to skip the group, or "" if it can still be rewritten.
 func rebind(v *evaluator, g Group) (Group, string, error) {
 	files := make([]snapshot.File, 0, len(g.Files))
 	marks := make(map[string]mark, len(g.Files))
@@ -101,11 +106,13 @@ func rebind(v *evaluator, g Group) (Group, string, error) {
 	return g, v.options.memorySkipReason(g), nil
 }
 
-// Requeue moves a group to the end of the plan after other writers have invalidated its rewrite. attempted is the
-// group as it was rewritten, and p must have been refreshed since. hasNewDeletes reports whether rows of a file were
-// deleted by position in between. Requeue reports false if it gives up on the group.
+// Requeue moves a group to the end of the plan for another attempt, after other writers have invalidated its rewrite.
+// attempted is the group as it was rewritten, and p must have been refreshed since. hasNewDeletes reports whether rows
+// of a file were deleted by position in between. Requeue returns false if it gives up and removes the group, which the
+// caller should report as skipped.
 //
-// From the second time on, the group also becomes smaller, so no writer can keep a plan from ending.
+// From the second time on, the group also loses the changed files and is split into parts, so no writer can keep a plan
+// from ending. For example, if 8 of 100 files were changed, the other 92 continue as 1 + √(8 + 1) = 4 groups of 23.
 func (p *Plan) Requeue(attempted Group, hasNewDeletes func(snapshot.File) bool) bool {
 	i := slices.IndexFunc(p.Groups, func(g Group) bool { return g.ID == attempted.ID })
 	if i < 0 {
@@ -146,8 +153,9 @@ func (p *Plan) Requeue(attempted Group, hasNewDeletes func(snapshot.File) bool) 
 	return true
 }
 
-// CountPositionDeletes counts the position delete files and deletion vectors above a sequence number, for each file of g
-// that is live in p's snapshot.
+// CountPositionDeletes returns how many position delete files and deletion vectors with a higher sequence number than
+// sequence apply to the files of g in p's snapshot. A delete file counts once for each data file that it applies to.
+// Data files that are no longer live are ignored.
 func (p *Plan) CountPositionDeletes(g Group, sequence int64) (n int) {
 	if p.Snapshot == nil {
 		return 0
@@ -163,7 +171,8 @@ func (p *Plan) CountPositionDeletes(g Group, sequence int64) (n int) {
 	return n
 }
 
-// without returns g without the files that other writers have changed, and reports whether any work remains.
+// without returns a copy of g that lacks the files for which isChanged is true. It also reports whether the remaining
+// files are worth rewriting.
 func (g Group) without(isChanged func(snapshot.File) bool) (Group, bool) {
 	if !slices.ContainsFunc(g.Files, isChanged) {
 		return g, true

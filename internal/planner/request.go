@@ -14,14 +14,15 @@ import (
 	"compactor/internal/iceberg/support"
 )
 
-// Request is Options as they apply to one version of a table. It tells what to read before calling New.
+// Request is the input of New: Options, resolved against one version of a table. Its Sorting and Where also tell the
+// caller which column statistics to read before calling New.
 type Request struct {
-	// Given are the options as passed to NewRequest. Options has the table's defaults as well.
+	// Given has the options as they were passed to NewRequest. Options has the same options with defaults filled in.
 	Given, Options Options
 	// Sorting is the order of the outputs.
 	Sorting sortorder.Sorting
-	// Observed has the field ID of each partition's observed order by Entry.Scope, or 0 if it has none. It applies
-	// only without Sorting; see Plan.Unobserved.
+	// Observed has the field ID of the column of each partition's observed order, by Entry.Scope. The ID is 0 if the
+	// partition was examined and shows no order. Observed applies only if Sorting has no keys; see Plan.Unobserved.
 	Observed map[string]int
 	// Modified has the modification times of some data files in the object store, by path; see Plan.Undated. A zero time
 	// means that the store could not tell. The map is not modified once it is set.
@@ -31,12 +32,13 @@ type Request struct {
 	// SkipReason explains why no file of the table can be rewritten, or is empty.
 	SkipReason  string
 	sortKeySkip bool // SkipReason is about coldfront.sort-key
-	// EarlierGroups is the number of groups in earlier batches. It keeps group IDs unique.
+	// EarlierGroups is the number of groups in earlier batches, if a large table is planned in parts. Group IDs
+	// continue after it, so that they are unique.
 	EarlierGroups int
 }
 
-// NewRequest applies o to tbl. It fails if the options are invalid for any table. If they do not fit this
-// table, it sets SkipReason instead.
+// NewRequest resolves o against tbl: it fills in defaults, determines the sort order and parses o.Where. It fails if
+// the options are invalid for any table. If they only do not fit this table, it sets SkipReason instead.
 func NewRequest(tbl *table.Table, o Options) (Request, error) {
 	resolved, err := o.withDefaults(tbl)
 	if err != nil {
@@ -55,8 +57,8 @@ func NewRequest(tbl *table.Table, o Options) (Request, error) {
 	return r, nil
 }
 
-// Reapply returns r for a later version of the table, in which its groups are continued. Options keeps its
-// values, and Where is nil, because no more files are selected.
+// Reapply returns the request to pass to Refresh for tbl, a later version of the table. It determines Sorting and
+// SkipReason again. Options keeps its values, and Where is nil, because Refresh selects no more files.
 func (r Request) Reapply(tbl *table.Table) Request {
 	r.Sorting = sortorder.Sorting{}
 	r.Where = nil

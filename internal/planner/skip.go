@@ -8,7 +8,8 @@ import (
 	"compactor/internal/outcome"
 )
 
-// Skips groups skipped files by reason, in order of first occurrence.
+// Skips collects what a plan skips. Single files with the same reason share one element. The elements are in order of
+// first occurrence.
 type Skips []Skip
 
 // AddFile records a skipped file.

@@ -9,25 +9,40 @@ import (
 	"compactor/internal/iceberg/snapshot"
 )
 
-// docs/adr/0030-cost-follows-new-data.md has the alternatives to these rules, and their costs.
+// This file implements tiers: small files are merged with files of a similar size, so that frequent runs do not rewrite
+// the same rows again and again. docs/adr/0030-cost-follows-new-data.md has the alternatives to these rules, and their
+// costs.
 
 const (
-	// tierRatio is how many times larger than the rest of a merge its largest input may be.
+	// tierRatio limits the largest input of a merge to this multiple of the other inputs' total size. A larger file is
+	// held back.
 	tierRatio = 2
-	// quietPeriod is how long after its last change a partition is merged regardless of tiers. It is far from the
-	// period of any common job, or the files of one job would be rewritten just while the next job reads them.
+	// quietPeriod is how long a partition must go without writes to count as quiet. Its small files are then merged
+	// regardless of tiers. The value is far from the period of any common job, such as 24 hours. Otherwise the files of
+	// one job would be rewritten just while the next job reads them.
 	quietPeriod = 31 * time.Hour
-	// trickleDivisor defines a trickle: files with less than this fraction of the rows of the largest.
+	// trickleDivisor keeps a few late rows from causing the final merge of a quiet partition. The other small files
+	// must together have at least 1/trickleDivisor of the rows of the largest.
 	trickleDivisor = 100
-	// neglectedFiles is the number of small files from which a partition's first compaction ignores tiers.
+	// neglectedFiles is the number of small files from which a partition is merged completely, regardless of tiers, if
+	// compactor has written none of them.
 	neglectedFiles = 20
 )
 
-// pickTier decides which candidates of a partition are merged now. g has all of them, and loses those that wait.
-// pickTier counts the waiting files, if the group would have been rewritten with them.
+// pickTier removes from g.Files the files that are much larger than the others, and so are held back. g must have all
+// candidates of one partition. addedAt estimates when a file was added to the table. The result counts the files that
+// were held back, but is zero if g would not have been rewritten even with them.
 //
-// Merging all small files in every run would rewrite the previous output for the sake of a few new rows. Files
-// are therefore merged with files of a similar size, their tier, and a larger file waits for the others to catch up.
+// Merging all small files in every run would rewrite the previous output for the sake of a few new rows. Files are
+// therefore merged with files of a similar size, their tier, and a larger file waits for the others to catch up. For
+// example, a partition has an output of 200 MiB, and receives five files of 10 MiB before each run:
+//
+//	run  candidates (MiB)  held back  output  because
+//	1    200, 5 × 10       200        50      200 > 2 × 50
+//	2    200, 50, 5 × 10   nothing    300     200 ≤ 2 × 100
+//	3    300, 5 × 10       300        50      300 > 2 × 50
+//
+// These runs write 400 MiB. Merging everything each time would write 250 + 300 + 350 = 900 MiB.
 func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 	// These files are not rewritten because of their size, so waiting would save nothing.
 	if g.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
@@ -52,8 +67,8 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 			otherRows += f.Data.Count()
 		}
 
-		// Late rows must not rewrite the whole partition day after day. It settles once, which the name of
-		// the output records, and never for a trickle.
+		// Late rows must not cause a rewrite of the whole partition day after day. A quiet partition is therefore
+		// merged completely only once, which the name of the output records, and never for just a trickle of rows.
 		isTrickle := otherRows < largest.File.Count()/trickleDivisor
 		g.settles = isNeglected || (!isSettled(largest) && !isTrickle)
 	}
@@ -89,9 +104,12 @@ func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 	return g.heldBack
 }
 
-// SplitByTier divides items into those that are worth merging and those that are too large for it, and keeps
-// their order. The largest item is left out while it exceeds twice the sum of the others. A byte is then
-// rewritten only when its file grows by half, which happens a logarithmic number of times.
+// SplitByTier divides items, usually files, into those to merge now and those to hold back because they are much larger
+// than the rest. Both results keep the order of items.
+//
+// The largest item is held back while its size exceeds twice the sum of the others. Of the sizes 1, 1, 5, 6 and 40,
+// only 40 is held back. A byte is then rewritten only when its file grows by at least half, which happens a logarithmic
+// number of times.
 func SplitByTier[T any](items []T, size func(T) int64) (merge, leave []T) {
 	sizes := make([]int64, len(items))
 	for i, item := range items {
@@ -126,11 +144,14 @@ func SplitByTier[T any](items []T, size func(T) int64) (merge, leave []T) {
 	return merge, leave
 }
 
-// TierEstimate predicts which small files of a partition are merged, from their sizes alone and in constant
-// memory. It treats a partition with many small files as neglected, and no partition as quiet.
+// TierEstimate predicts which small files of one partition a compaction would merge and not hold back, for reports that
+// make no plan. It uses only file sizes, and constant memory. The zero value is ready to use.
+//
+// It assumes that a partition with 20 (neglectedFiles) or more small files is merged completely, and that no partition
+// is quiet.
 type TierEstimate struct {
 	files, bytes int64
-	sizes        []int64 // nil for a neglected partition
+	sizes        []int64 // nil once there are neglectedFiles files
 }
 
 // Add adds a small file of the given size in bytes.
@@ -144,7 +165,7 @@ func (e *TierEstimate) Add(size int64) {
 	}
 }
 
-// Mergeable returns the number and total size of the files that are not too large for the others.
+// Mergeable returns the number and total size of the added files that the tiers would not hold back.
 func (e *TierEstimate) Mergeable() (files, bytes int64) {
 	files = e.files
 	bytes = e.bytes
@@ -156,14 +177,16 @@ func (e *TierEstimate) Mergeable() (files, bytes int64) {
 	return files, bytes
 }
 
-// The names of outputs end in one of these suffixes. They tell later runs how far a partition has been
-// compacted, even after its snapshots have expired. A false name can only cause or delay a rewrite.
+// The names of the files that compactor writes end in one of these suffixes. They tell later runs how far a partition
+// has been compacted, even after its snapshots have expired. If another writer uses such a name, that can only cause or
+// delay a rewrite.
 const (
-	MergedSuffix  = "-merged.parquet"  // also of delete files
-	settledSuffix = "-settled.parquet" // from the merge of a quiet partition
+	MergedSuffix  = "-merged.parquet"  // of ordinary outputs, including delete files
+	settledSuffix = "-settled.parquet" // of the outputs of a quiet partition's final merge
 )
 
-// OutputSuffix returns the end of the names of g's outputs, including the extension.
+// OutputSuffix returns the string that the names of g's output files must end in, such as "-merged.parquet". Later runs
+// recognize compactor's own files by it, and whether they are clustered or settled.
 func (g Group) OutputSuffix() string {
 	if g.settles {
 		return clusterTag(g.Sorting) + settledSuffix
@@ -171,6 +194,7 @@ func (g Group) OutputSuffix() string {
 	return clusterTag(g.Sorting) + MergedSuffix
 }
 
+// isSettled reports whether the name of a data file marks it as the output of a quiet partition's final merge.
 func isSettled(e *snapshot.Entry) bool { return strings.HasSuffix(e.Path(), settledSuffix) }
 
 // isOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
@@ -178,7 +202,8 @@ func isOutput(e *snapshot.Entry) bool {
 	return strings.HasSuffix(e.Path(), MergedSuffix) || isSettled(e)
 }
 
-// HeldBack counts the small files that a plan leaves alone to save work.
+// HeldBack counts the small files that a plan does not merge yet, because they are much larger than the other small
+// files of their partitions.
 type HeldBack struct {
 	Files int   `json:"files"`
 	Bytes int64 `json:"bytes"`

@@ -6,9 +6,12 @@ import (
 	"github.com/apache/iceberg-go"
 )
 
-// Divides reports whether the rows of one partition of the spec from can belong to several partitions of the spec to.
-// It is false if to is the same or coarser, such as month(ts) for day(ts), or if it only lacks fields. sc has the types
-// of the source columns.
+// Divides reports whether changing the partition spec splits partitions, as a change from day(ts) to hour(ts) does.
+// from is the previous spec, to is the new spec, and sc has the types of their source columns. Moving old files to such
+// a spec would multiply them, so the planner leaves them in the previous spec by default.
+//
+// Divides is false if all rows of an old partition always belong to a single new partition. That holds if the new spec
+// is the same, is coarser, such as month(ts) after day(ts), or only lacks some fields.
 func Divides(from, to iceberg.PartitionSpec, sc *iceberg.Schema) bool {
 	for _, field := range to.Fields() {
 		_, isKnown := field.Transform.(iceberg.VoidTransform)
@@ -25,7 +28,8 @@ func Divides(from, to iceberg.PartitionSpec, sc *iceberg.Schema) bool {
 	return false
 }
 
-// determines reports whether values of a type that have the same result of a also have the same result of b.
+// determines reports whether the result of transform a determines the result of transform b, for a column of the type
+// source. For example, the day of a timestamp determines its month, and bucket[8] determines bucket[4].
 func determines(a, b iceberg.Transform, source iceberg.Type) bool {
 	switch a := a.(type) {
 	case iceberg.IdentityTransform:

@@ -10,7 +10,9 @@ import (
 	"compactor/internal/planner"
 )
 
-// planWithAges plans s, and plans it again if the groups depend on the ages of files that only the object store knows.
+// planWithAges plans s. Old files are rewritten with fewer deleted rows, but the table's metadata may no longer have
+// their ages. If such ages could change the plan, planWithAges asks the object store for the modification times of the
+// files, and plans again.
 func planWithAges(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
 	p, err := planInObservedOrder(ctx, tbl, r, s)
 	if err != nil {

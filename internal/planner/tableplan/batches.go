@@ -11,26 +11,31 @@ import (
 	"compactor/internal/planner"
 )
 
-// Batches plans a table of any size within Options.Memory, as a sequence of plans.
+// Batches plans a table of any size within Options.Memory, as a sequence of plans. Call Next while More is true, and
+// then Close.
 //
-// A table that fits or has no work has one plan, the same as that of New. A larger table is surveyed once and divided
-// into batches of whole partitions, or slices of one partition. Files that are added after the survey
-// belong to no batch. The sequence is deterministic, and group IDs are unique across it.
+// A table whose manifest entries fit in memory has one plan, the same as that of New. A larger table is first surveyed:
+// its entries are indexed in a temporary file. It is then divided into batches, each of which has whole partitions or a
+// slice of one partition. Files that are added after the survey belong to no batch. A table that must be skipped, or
+// that has no work in the manifests outside Cold, can end after one plan whatever its size. The sequence is
+// deterministic, and group IDs are unique across it.
 //
 // Batches and its plans are not safe for concurrent use.
 type Batches struct {
-	// Cold, if set before the first plan, lists manifests that are read only if the others show a need.
+	// Cold lists manifests in which an earlier run has left no work, and may be nil. They are read only if the other
+	// manifests show a need for them. It must be set before the first call of Next.
 	Cold *snapshot.Cold
 
 	options planner.Options
 	tempDir string
-	survey  *snapshot.Survey // nil if the table fits
+	survey  *snapshot.Survey // the index of a large table; nil if the table fits in one plan
 	groups  int              // groups planned so far
 	done    bool
 }
 
-// NewBatches returns the batches of the table that is first passed to Next. The survey of a large table
-// keeps about 200 bytes per file in tempDir, or in os.TempDir if it is empty, until Close is called.
+// NewBatches returns a Batches for the table that is first passed to Next. It reads nothing yet. A table that is too
+// large for one plan takes about 200 bytes per file in a temporary file, until Close is called. That file is in
+// tempDir, or in os.TempDir if tempDir is empty.
 func NewBatches(o planner.Options, tempDir string) *Batches {
 	return &Batches{options: o, tempDir: tempDir}
 }
@@ -58,7 +63,7 @@ func (b *Batches) FilesLeft() int {
 // Planning the table again after all batches are committed can then find more work.
 func (b *Batches) Divided() bool { return b.survey != nil && b.survey.Divided() }
 
-// Next plans the next batch on the current snapshot of tbl, which may be newer than in the last call.
+// Next returns the plan of the next batch, for the current snapshot of tbl. tbl may be newer than in the last call.
 // After an error, there are no more plans.
 func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, error) {
 	if b.done {
@@ -70,12 +75,16 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 	if err != nil {
 		return nil, err
 	}
+
+	// The first call tries the cheapest way first: a plan without the cold manifests.
 	if b.survey == nil && b.Cold != nil && planner.HasRecentWrites(tbl.Metadata(), r.Options.Now) {
 		p, err := build(ctx, tbl, r, snapshot.NewPartialLoader(b.Cold), b.options.FilesPerBatch())
 		if !errors.Is(err, snapshot.ErrTooLarge) && (err != nil || !p.NeedsFullPlan) {
 			return p, err
 		}
 	}
+
+	// Then it tries one plan of the whole table. Only if the table is too large for that is it surveyed.
 	if b.survey == nil {
 		if p, err := build(ctx, tbl, r, snapshot.NewLoader(), b.options.FilesPerBatch()); !errors.Is(err, snapshot.ErrTooLarge) {
 			return p, err
@@ -101,6 +110,7 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		return nil, err
 	}
 
+	// Group IDs and the limit on files continue across batches.
 	b.groups += len(p.Groups)
 	b.done = !b.survey.More() || p.Snapshot == nil
 	if b.options.MaxFiles > 0 {

@@ -13,19 +13,23 @@ import (
 	"compactor/internal/planner"
 )
 
-// Limits on the bounds that are in memory while orders are observed.
+// These constants limit the column bounds that are in memory while the observed orders of partitions are determined.
 const (
-	sampledFiles      = 64 // of a partition
+	sampledFiles      = 64 // per partition
 	sampledColumns    = 100
-	sampledPartitions = 32
+	sampledPartitions = 32 // at a time
 )
 
-// planInObservedOrder plans s, and plans it again if the groups depend on the order of their partitions.
+// planInObservedOrder plans s so that rewrites keep the order that rows happen to have in a table without a sort order.
+// Finding that order takes column bounds, which are slow to read. It therefore plans first, examines only the
+// partitions that the plan asks for (see planner.Plan.Unobserved), and plans again until none is left. It adds the
+// orders to r.Observed.
 func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
 	if r.Observed == nil {
 		r.Observed = make(map[string]int)
 	}
 	for {
+		// The planner needs each file's range in the column of its partition's observed order.
 		byColumn := make(map[int][]*snapshot.Entry)
 		for _, e := range s.Data {
 			if id := r.Observed[e.Scope()]; id != 0 {
@@ -54,7 +58,9 @@ func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Reques
 	}
 }
 
-// observe adds the orders of partitions to observed.
+// observe finds the column by which the files of each partition are ordered, from the column bounds of a sample of the
+// files. Each element of partitions has the data files of one partition. It stores the column's field ID in observed,
+// by Entry.Scope, or 0 if the files show no order.
 func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions [][]*snapshot.Entry, observed map[string]int) error {
 	columns, isKey := sortableColumns(tbl.Schema(), p.Snapshot)
 
@@ -84,6 +90,7 @@ func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions 
 		}
 	}
 
+	// Read the bounds for all partitions at once. The samples share the slices in ranges, so this fills them in.
 	err := snapshot.ForEachMetrics(ctx, tbl, entries, func(e *snapshot.Entry, df iceberg.DataFile) {
 		for c, column := range columns {
 			ranges[e][c] = column.Ranges(tbl.Metadata(), df)[0]
@@ -103,7 +110,9 @@ func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions 
 	return nil
 }
 
-// sortableColumns returns the orders of the columns to examine, and whether each is a key. Keys come first.
+// sortableColumns returns the columns that could be a partition's observed order, each as an ascending order by that
+// column. isKey reports for each whether it is an identifier field or is used by an equality delete of s. Those columns
+// come first, followed by the other top-level columns. At most sampledColumns are considered.
 func sortableColumns(schema *iceberg.Schema, s *snapshot.Snapshot) (columns []sortorder.Sorting, isKey []bool) {
 	keys := slices.Clone(schema.IdentifierFieldIDs)
 	for _, d := range s.Deletes.All {

@@ -24,7 +24,9 @@ func New(ctx context.Context, tbl *table.Table, o planner.Options) (*planner.Pla
 	return build(ctx, tbl, r, snapshot.NewLoader(), 0)
 }
 
-// Replan is like New, but reuses the options, batch and cached manifests of p. It does not modify p.
+// Replan makes a new plan for the current snapshot of tbl, a later version of the table that p was made for. Unlike
+// Refresh, it selects files and forms groups again. It reuses the options and cached manifests of p, and covers the
+// same batch if p covers only a part of the table. It does not modify p.
 func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Plan, error) {
 	r, err := planner.NewRequest(tbl, p.Request.Given)
 	if err != nil {
@@ -38,9 +40,9 @@ func Replan(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Pl
 	return build(ctx, tbl, r, p.Loader, 0)
 }
 
-// Refresh continues the groups of p in the current snapshot of a reloaded table; see
-// [planner.Refresh]. It reuses cached manifests and does not modify p. It fails if a manifest cannot be read,
-// and can be retried.
+// Refresh returns a plan with the groups of p, brought up to date with the current snapshot of tbl, a later version of
+// the table. It selects no new files; see [planner.Refresh]. It reuses cached manifests and does not modify p. It fails
+// if a manifest cannot be read, and can be retried.
 func Refresh(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.Plan, error) {
 	r := p.Request.Reapply(tbl)
 	s, err := p.Loader.Load(ctx, tbl, loadOptions(r.Options, 0))
@@ -59,7 +61,8 @@ func Refresh(ctx context.Context, tbl *table.Table, p *planner.Plan) (*planner.P
 	return next, nil
 }
 
-// build loads the current snapshot and plans it. maxEntries is as in snapshot.LoadOptions.
+// build loads the current snapshot of tbl with loader, and plans it. If maxEntries is positive and the snapshot has
+// more manifest entries, it fails with snapshot.ErrTooLarge.
 func build(ctx context.Context, tbl *table.Table, r planner.Request, loader *snapshot.Loader, maxEntries int) (*planner.Plan, error) {
 	s, err := loader.Load(ctx, tbl, loadOptions(r.Options, maxEntries))
 	if err != nil {
@@ -74,8 +77,9 @@ func build(ctx context.Context, tbl *table.Table, r planner.Request, loader *sna
 	return p, nil
 }
 
-// planSnapshot reads the column statistics that the planner needs, calls it, and reads those that the
-// rewrite needs.
+// planSnapshot plans s, which was loaded without column statistics. Before planning, it reads the statistics for
+// r.Where and the sort order. Afterward, it reads those that the rewrite needs, only for the selected files. s is nil
+// if the table has no snapshot.
 func planSnapshot(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
 	if s == nil || r.SkipReason != "" {
 		return planner.New(tbl, r, s)
@@ -97,6 +101,8 @@ func planSnapshot(ctx context.Context, tbl *table.Table, r planner.Request, s *s
 	return p, readMetrics(ctx, tbl, p)
 }
 
+// readMetrics reads the column metrics that a rewrite needs, such as NaN counts, into the entries of the files in p's
+// groups.
 func readMetrics(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 	var inputs []*snapshot.Entry
 	for _, g := range p.Groups {
