@@ -1,6 +1,13 @@
-// Package compact is the step that rewrites data files and merges or converts delete files. It plans a
-// table in batches with package planner, rewrites groups with package engine, and commits through package
-// commit. For each batch, it runs rewrite rounds, then conversion rounds, then delete rounds.
+// Package compact is the step that rewrites data files and merges or converts delete files. It plans with package
+// planner, rewrites groups with package engine, and commits through package commit.
+//
+// A batch is the part of a table that is planned at once. Most tables are a single batch. A table with too many files
+// for one plan in memory has several, and a pass goes through all of them. Each batch gets three kinds of rounds, in
+// this order:
+//
+//   - Rewrite rounds replace data files (rewrite.go).
+//   - Conversion rounds replace equality deletes with position deletes (convert.go).
+//   - Delete rounds merge position delete files, and remove unused delete files (deletes.go).
 package compact
 
 import (
@@ -29,13 +36,13 @@ type Options struct {
 	Sort     SortLimits
 	Parallel int // number of groups that the Rewriter rewrites concurrently
 	TempDir  string
-	Cold     *snapshot.Cold // manifests that the plan may skip; may be nil
+	Cold     *snapshot.Cold // manifests in which an earlier run left no work, so the plan may skip them; may be nil
 
-	ClaimOnlyCommits bool // rewrite files without the claim
+	ClaimOnlyCommits bool // hold the claim only to commit, not while files are rewritten
 	Distributed      bool // other processes rewrite the groups
 
-	TimeLeft          func() time.Duration // in which the next round should end; may be nil
-	RequestsPerSecond int
+	TimeLeft          func() time.Duration // returns the time within which the next round should end; nil means no limit
+	RequestsPerSecond int                  // limit on requests to the store, for estimating durations; 0 means none
 
 	DryRun        bool
 	ManifestsOnly bool // a dry run reads no footers, so its plan may include files that a real run would skip
@@ -55,18 +62,21 @@ type Rewriter interface {
 type Workers interface {
 	// Slots returns how many groups the next round can rewrite concurrently.
 	Slots(ctx context.Context) (int, error)
-	// Rewrite returns an error or at least one result. Groups without a result remain for a later round.
+	// Rewrite has the workers rewrite groups, and returns an error or at least one result. Groups without a result
+	// remain for a later round.
 	Rewrite(ctx context.Context, tbl *table.Table, groups []planner.Group) ([]engine.Result, error)
 }
 
-// Run compacts the branch that tbl presents. tbl may have been loaded without the claim: it only
-// determines whether there is work.
+// Run compacts one branch of a table, and returns the step's result. The branch is the one that tbl presents as
+// current; see package branchview. tbl may have been loaded without the claim, because it only determines whether there
+// is work. The rounds load the table again.
 func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.Table, o Options) (result.Step, error) {
 	c := New(commit.Begin(cfg, result.StepCompact, tbl), rewriter, o)
 	return c.End(ctx, c.RunOn(ctx, tbl, nil))
 }
 
-// HasWork reports whether the current snapshot of tbl needs compaction, whether or not that could commit. It reads only manifests.
+// HasWork reports whether the current snapshot of tbl needs compaction. It does not check whether a compaction would be
+// allowed to commit. It reads only manifests.
 func HasWork(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (bool, error) {
 	o.ManifestsOnly = true
 	o.limitSortedGroups(tbl)
@@ -77,8 +87,9 @@ func HasWork(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options
 	return c.planNextWork(ctx, tbl)
 }
 
-// Compaction moves through the batches of one table. Its exported methods let package distributed have
-// the groups rewritten elsewhere.
+// Compaction is the state of the compact step on one table. It plans and executes the table one batch at a time, where
+// a batch is as much of the table as can be planned in memory. Most callers use Run. The exported methods let package
+// distributed have the groups rewritten by other processes.
 type Compaction struct {
 	Tally *Tally
 
@@ -90,7 +101,7 @@ type Compaction struct {
 	plan      *planner.Plan // of the current batch
 	hasMerges bool          // the batch is expected to have delete files to merge
 
-	checkedSequence int64 // no commit up to it has a lost delete
+	checkedSequence int64 // commits up to this sequence number were checked for lost deletes; see latedeletes.go
 
 	rewrites    *rewriteRounds
 	conversions *conversionRounds
@@ -105,7 +116,8 @@ func New(committer *commit.Committer, rewriter Rewriter, o Options) *Compaction 
 	return c
 }
 
-// End completes and returns the step's result.
+// End finishes the step and returns its result. It records the work that is left for the next run, and removes the
+// planner's temporary file. err is the error that ended the step, or nil.
 func (c *Compaction) End(ctx context.Context, err error) (result.Step, error) {
 	if stoppedEarly := c.committer.Result.Limits.Groups > 0; stoppedEarly {
 		c.Tally.leaveBatches(c.plan, c.batches.FilesLeft())
@@ -115,7 +127,8 @@ func (c *Compaction) End(ctx context.Context, err error) (result.Step, error) {
 	return c.committer.End(ctx, err)
 }
 
-// RunOn plans and executes the compaction. If workers is nil, this process rewrites the groups.
+// RunOn plans and executes the compaction of tbl, or only reports the plan in a dry run. workers rewrite the groups. If
+// workers is nil, this process does. The caller passes the error to End.
 func (c *Compaction) RunOn(ctx context.Context, tbl *table.Table, workers Workers) error {
 	c.rewrites.workers = workers
 	if due, err := c.Plan(ctx, tbl); !due || err != nil {
@@ -127,17 +140,26 @@ func (c *Compaction) RunOn(ctx context.Context, tbl *table.Table, workers Worker
 	return c.execute(ctx)
 }
 
-// PlanOptions returns the options that reproduce the plan, regardless of this machine's disks.
+// PlanOptions returns the planner options with which another process can reproduce the plan. After Plan, they include
+// the size limit of sorted groups, so the other process gets the same groups whatever its own disk space is.
 func (c *Compaction) PlanOptions() planner.Options { return c.opts.Plan }
 
-// Plan plans up to the first batch with work, and reports whether there is one. If not, it concludes the
-// step. It only reads.
+// Plan reports whether tbl needs compaction, and checks that compacting it is safe. It only reads.
+//
+// A table is planned in batches: parts whose manifest entries fit in memory. Most tables are a single batch. Plan stops
+// at the first batch that has work, which becomes the current batch.
+//
+// If due is true and err is nil, the caller goes on to execute the work, or to list it with ForEachBatch. Otherwise the
+// caller only calls End. If there is no work, Plan has already recorded the reason in the step's result. The error
+// wraps outcome.ErrSkipped if the only work is on files that must be skipped.
 func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err error) {
+	// Flink's equality delete converter stops for good if data files are removed from the branch that it reads.
 	if err := streams.CheckNotStaging(tbl, c.opts.Plan.StreamMaxAge); err != nil {
 		return false, err
 	}
 	c.opts.limitSortedGroups(tbl)
 
+	// Look for work. Lost deletes are reported even without work, because they mean that deleted rows are visible.
 	c.startPass(c.opts.Plan)
 	c.batches.Cold = c.opts.Cold
 	found, err := c.planNextWork(ctx, tbl)
@@ -151,6 +173,9 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), committer.Started()); note != "" {
 			committer.Result.Notes = append(committer.Result.Notes, note)
 		}
+
+		// Check the table before any file is written. A rewrite could turn an error in the metadata into wrong rows. An
+		// earlier run has checked the manifests that the plan skipped.
 		if err := committer.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
 			return true, err
 		}
@@ -167,7 +192,8 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	}
 }
 
-// ForEachBatch calls visit with the current batch, and with each later one that has work.
+// ForEachBatch calls visit with the plan of each batch (a part of the table that is planned at once) that has work. It
+// starts with the batch that Plan found, so Plan must have reported work. It stops at the first error.
 func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit func(*planner.Plan) error) error {
 	for {
 		if err := visit(c.plan); err != nil {
@@ -179,7 +205,8 @@ func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit f
 	}
 }
 
-// preview reports the plan of a dry run.
+// preview completes a dry run: it plans all remaining batches, and records in the step's result what a real run would
+// do.
 func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
 	err := c.ForEachBatch(ctx, tbl, func(plan *planner.Plan) error {
@@ -197,11 +224,14 @@ func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	return c.committer.Conclude(outcome.Planned, result.CompactionPlanned)
 }
 
-// maxPasses bounds how often one step surveys a table to which writers keep adding work.
+// maxPasses limits how often one step goes through all batches of a large table. Without the limit, writers that keep
+// adding work could keep the step from ending.
 const maxPasses = 8
 
-// execute commits the work of the current batch and of all later ones. Where batches divided a
-// partition, further passes combine what they left over, so that the next run has nothing to do.
+// execute commits all work of the table, starting with the batch that Plan found, and sets the step's final status.
+//
+// If a partition was divided among several batches, each batch may leave a small file behind. execute then plans the
+// table again and makes another pass, so that the next run has nothing to do.
 func (c *Compaction) execute(ctx context.Context) error {
 	if err := c.executeBatch(ctx); err != nil {
 		return err
@@ -219,6 +249,7 @@ func (c *Compaction) execute(ctx context.Context) error {
 			return c.Conclude()
 		}
 
+		// The first pass has rewritten all files if that was requested. Later passes only merge what is left.
 		o := c.opts.Plan
 		o.RewriteAll = false
 		commitsBefore = c.Tally.Commits()
@@ -226,13 +257,15 @@ func (c *Compaction) execute(ctx context.Context) error {
 	}
 }
 
-// Conclude sets the final status. It returns an error if anything failed or was skipped.
+// Conclude sets the step's final status after all work has been attempted. It returns an error if anything failed or
+// was skipped. The caller passes that error to End.
 func (c *Compaction) Conclude() error {
 	c.Tally.Skip(c.conversions.skipped...)
 	return c.Tally.conclude(c.plan.Reason)
 }
 
-// finishPass commits the work of the batches that have not been planned, or until the round limit.
+// finishPass plans and commits the remaining batches of the table, one after another, each on a freshly loaded version.
+// It stops early if the limit on rounds leaves groups unfinished.
 func (c *Compaction) finishPass(ctx context.Context) error {
 	for c.batches.More() && c.committer.Result.Limits.Groups == 0 {
 		tbl, err := c.committer.Reload(ctx)
@@ -249,7 +282,9 @@ func (c *Compaction) finishPass(ctx context.Context) error {
 	return nil
 }
 
-// executeBatch runs rounds until the batch is done, a round fails, or the round limit is reached.
+// executeBatch commits the work of the current plan: first the rewrites of data files, and then the changes to delete
+// files. If a round fails or the limit on rounds is reached during the rewrites, it records how many groups are left
+// and skips the delete files.
 func (c *Compaction) executeBatch(ctx context.Context) error {
 	err := c.rewrites.run(ctx)
 	if err != nil || len(c.plan.Groups) > 0 {
@@ -259,7 +294,9 @@ func (c *Compaction) executeBatch(ctx context.Context) error {
 	return c.executeDeletes(ctx)
 }
 
-// executeDeletes runs the rounds that only change delete files and repair manifests.
+// executeDeletes runs the rounds that rewrite no data files. It first converts equality deletes, because that adds
+// position delete files. It then merges position delete files, removes unused delete files and repairs malformed
+// manifests.
 func (c *Compaction) executeDeletes(ctx context.Context) error {
 	if err := c.conversions.run(ctx); err != nil {
 		return err
@@ -277,7 +314,8 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 	return err
 }
 
-// startPass begins a pass over all batches of the table. It will find the skipped and held-back files again.
+// startPass starts planning the table from its first batch, with the options o. It clears the skipped and held-back
+// files in the step's result, because the new plans will report them again.
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
 	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
@@ -295,8 +333,8 @@ func (c *Compaction) closeBatches() {
 	c.batches = nil
 }
 
-// planNextWork plans batches until one has work, and reports whether it found one. It may survey the
-// table, so the claim must not be held.
+// planNextWork plans the remaining batches of tbl until one has work, and reports whether it found one. The last plan
+// that it made becomes c.plan. It may have to index all manifests of a large table, so the claim must not be held.
 func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found bool, err error) {
 	for !found && c.batches.More() {
 		next, err := c.batches.Next(ctx, tbl)
@@ -313,7 +351,8 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 	return found, nil
 }
 
-// adopt makes plan that of the current batch, adds it to the result, and reports whether it has work.
+// adopt makes plan the current plan, and records its groups, skipped files and notes in the step's result. It reports
+// whether the plan has any work: on data files, on delete files or on malformed manifests.
 func (c *Compaction) adopt(tbl *table.Table, plan *planner.Plan) (hasWork bool) {
 	c.plan = plan
 	merges := planner.NewMerges(tbl, plan, plan.Groups)

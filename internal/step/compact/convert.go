@@ -26,25 +26,27 @@ import (
 type conversionRounds struct {
 	compaction *Compaction
 
-	// Progress over all batches.
-	covered   snapshot.Coverage
-	skipped   []planner.Skip  // files whose footers rule out a conversion
-	previewed map[string]bool // paths of the equality deletes that a dry run would convert
+	// These fields record the progress over all batches.
+	covered   snapshot.Coverage // the data files that are converted, or cannot be
+	skipped   []planner.Skip    // files whose footers rule out a conversion
+	previewed map[string]bool   // paths of the equality deletes that a dry run would convert
 
-	// The next round of the current batch.
-	finished bool
-	base     *table.Table
+	// These fields describe the next round of the current batch. Pending sets base, plan and inputs for Prepare.
+	finished bool         // no further round is needed
+	base     *table.Table // the version of the table that plan was made on
 	plan     *planner.Plan
-	inputs   []snapshot.File
+	inputs   []snapshot.File // the data files to convert; empty if the round only removes delete files
 }
 
-// planned returns the conversion that will remain after the groups of the current batch are rewritten.
+// planned predicts which equality deletes will have to be converted once the groups of the current plan are rewritten.
+// The files of those groups need no conversion, because the rewrite applies their deletes.
 func (cr *conversionRounds) planned(tbl *table.Table) planner.Conversion {
 	c := cr.compaction
 	return planner.NewConversion(tbl, c.plan, &cr.covered, c.plan.Groups)
 }
 
-// preview adds the conversion of the current batch to the plan of a dry run.
+// preview adds to rep, the report of a dry run, the equality deletes that a real run would convert in the current
+// batch.
 func (cr *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
 	c := cr.compaction
 	planned := cr.planned(tbl)
@@ -52,6 +54,7 @@ func (cr *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *
 		return nil
 	}
 
+	// A real run would skip the files that it cannot read. Find them by their footers, and plan again without them.
 	if !c.opts.ManifestsOnly {
 		unusable, err := engine.FindUnusable(ctx, tbl, planned.Files)
 		if err != nil {
@@ -84,7 +87,8 @@ func (cr *conversionRounds) run(ctx context.Context) error {
 	return err
 }
 
-// Pending selects the data files of the next round.
+// Pending reloads the table, selects the data files whose equality deletes the next round converts, and reports whether
+// that round is needed. A round without data files is needed if it can remove delete files.
 func (cr *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 	if cr.finished {
 		return false, nil
@@ -107,12 +111,14 @@ func (cr *conversionRounds) Pending(ctx context.Context) (_ bool, err error) {
 		return true, nil
 	}
 
-	// A rewrite may have replaced the last data files that earlier batches did not cover.
+	// No file is left to convert, but delete files may have become removable. A rewrite may have replaced the last
+	// unconverted data files that they applied to.
 	deletes, err := cr.covered.CoveredDeletes(cr.base, cr.plan.Snapshot, nil)
 	return len(deletes) > 0, err
 }
 
-// Prepare converts the selected files. It returns commit.ErrNothingToCommit if they need no new deletes and free none.
+// Prepare writes position deletes or deletion vectors for the data files that Pending selected. It runs without the
+// claim. It returns commit.ErrNothingToCommit if the files need no new deletes, and no delete file can be removed.
 func (cr *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	c := cr.compaction
 	r.Table = cr.base
@@ -123,6 +129,8 @@ func (cr *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commi
 	if err := r.CheckNotExpired(ctx, slices.Concat(conversion.Failed, errorsOf(conversion.Skipped))...); err != nil {
 		return nil, err
 	}
+
+	// Later rounds must not select the unreadable files again. Their equality deletes stay in the table.
 	cr.covered.Exclude(conversion.Unread)
 	cr.skipped = append(cr.skipped, SkipReasons(c.committer.Name(), conversion.Skipped)...)
 	for _, err := range conversion.Failed {
@@ -140,24 +148,29 @@ func (cr *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commi
 	return converted, err
 }
 
-// cover records that a round's data files need no equality deletes from the given snapshot on.
+// cover records that the data files of conversion no longer need their equality deletes, from the given snapshot on.
+// Later rounds then do not select them again. A round without data files was the last of its batch.
 func (cr *conversionRounds) cover(snapshotID int64, conversion *engine.Conversion) {
 	cr.covered.Add(snapshotID, conversion.Covered)
 	cr.finished = len(cr.inputs) == 0
 }
 
-// conversionCommit is the commit.Prepared of a conversion round.
+// conversionCommit is the commit.Prepared of a conversion round. It adds the new position deletes or deletion vectors,
+// and removes the equality deletes that no data file needs anymore.
 type conversionCommit struct {
 	rounds     *conversionRounds
 	round      *commit.Round
 	conversion *engine.Conversion
-	written    []string // before the claim was acquired
+	written    []string // the files that the round wrote before it acquired the claim
 
 	head      *planner.Plan // of the snapshot that changes apply to
 	changes   manifest.FileChanges
 	manifests manifest.Replacement
 }
 
+// Rebase computes the delete files to add and remove on the current snapshot of tbl. It returns
+// commit.ErrNothingToCommit if there are none, and commit.ErrInvalidated if other writers have made the conversion
+// unusable.
 func (cc *conversionCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	if cc.head, err = tableplan.Refresh(ctx, tbl, cc.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
@@ -205,6 +218,7 @@ func (cc *conversionCommit) Committed(snapshotID int64) {
 		Int("files_in", len(removed)).Int("files_out", len(cc.changes.Add)).Msg("equality deletes converted")
 }
 
+// Unused returns the files that the round wrote, but that the committed snapshot does not reference.
 func (cc *conversionCommit) Unused(superseded []string) []string {
 	return withoutCommitted(slices.Concat(cc.written, superseded), cc.changes, &cc.manifests)
 }

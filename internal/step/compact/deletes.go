@@ -15,17 +15,18 @@ import (
 	"compactor/internal/tablename"
 )
 
-// deleteRounds is the commit.Work that removes and merges the delete files of the current batch, and
-// repairs its manifests.
+// deleteRounds is the commit.Work that merges position delete files, removes delete files that apply to no data file,
+// and rewrites malformed manifests. It covers the current batch, and changes no data files.
 type deleteRounds struct {
 	compaction *Compaction
 
 	finished bool
 	skipped  []planner.Skip // delete files that the last round could not read
-	backlog  int            // merges that the last round left
+	backlog  int            // the number of merges that the last round deferred
 }
 
-// Pending looks for work before the claim is acquired.
+// Pending reloads the table, and reports whether it has delete files to merge or remove, or manifests to repair. It
+// runs without the claim, so a table without such work is not claimed.
 func (dr *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	if dr.finished {
 		return false, nil
@@ -43,6 +44,8 @@ func (dr *deleteRounds) Pending(ctx context.Context) (bool, error) {
 	return planner.NewMerges(tbl, plan, nil).Files()+len(plan.Unused)+len(plan.Malformed) > 0, nil
 }
 
+// Prepare plans again under the claim, and writes the merged delete files. It returns nil if there is nothing to
+// commit.
 func (dr *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	c, tbl := dr.compaction, r.Table
 	plan, err := tableplan.Replan(ctx, tbl, c.plan)
@@ -53,7 +56,7 @@ func (dr *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pr
 		c.adopt(tbl, plan)
 	}
 
-	// The engine reads the new files back.
+	// The engine reads the new files back and compares them with the old files, so no further check is needed here.
 	change, err := engine.RewriteDeletes(ctx, tbl, r.Files, plan, planner.NewMerges(tbl, plan, nil))
 	if err != nil {
 		return nil, fmt.Errorf("change delete files of %s: %w", c.committer.Name(), err)
@@ -80,6 +83,8 @@ type deleteCommit struct {
 	manifests manifest.Replacement
 }
 
+// Rebase keeps the merges and removals that are still valid in the current snapshot of tbl. It returns
+// commit.ErrInvalidated if nothing is left to commit.
 func (dc *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	if dc.head, err = tableplan.Refresh(ctx, tbl, dc.head); err != nil {
 		return fmt.Errorf("plan %s on its new head: %w", tablename.Of(tbl), err)
@@ -116,6 +121,7 @@ func (dc *deleteCommit) Committed(snapshotID int64) {
 		Int("files_in", len(removed)).Int("files_out", len(dc.change.Added)).Msg("delete files committed")
 }
 
+// Unused returns the files that the round wrote, but that the committed snapshot does not reference.
 func (dc *deleteCommit) Unused(superseded []string) []string {
 	return withoutCommitted(slices.Concat(dc.written, superseded), dc.change.Changes(), &dc.manifests)
 }

@@ -19,15 +19,20 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// uncheckedDeletes selects the deletes that the step has not checked yet. head is a plan of the snapshot to check.
+// uncheckedDeletes returns options that limit a search for lost deletes to the commits that the step has not checked
+// yet. A lost delete is a position delete that a writer committed after its data file had been replaced, so its rows
+// may still be visible. head is a plan of the snapshot to check.
 func (c *Compaction) uncheckedDeletes(head *planner.Plan) check.LostDeleteOptions {
 	isLive := func(path string) bool { return head.Snapshot != nil && head.Snapshot.ByPath[path] != nil }
 	return check.LostDeleteOptions{After: c.checkedSequence, IsLive: isLive}
 }
 
-// rejectLostDeletes returns ErrBroken if the planned snapshot has a lost delete, whether or not there is work.
+// rejectLostDeletes returns ErrBroken if the planned snapshot has a lost delete: a position delete that a writer
+// committed after its data file had been replaced. The deleted rows may survive in another file, so it is called even
+// if there is nothing to compact.
 func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) error {
-	// The search may have to read the cold manifests. Unless lost deletes are expected, it waits for the next full plan.
+	// The search may have to read the manifests that the plan skipped. It is left to the next full plan, unless the
+	// table's writers commit without validation, which makes lost deletes likely.
 	if s := c.plan.Snapshot; s == nil || (s.IsPartial() && !c.committer.Config().StaleWriters) {
 		return nil
 	}
@@ -36,8 +41,10 @@ func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) er
 	return err
 }
 
-// keepLostDeletes returns ErrBroken if changes would remove a delete that was lost during the step. Its file is
-// the only evidence.
+// keepLostDeletes returns ErrBroken if changes would remove the file of a lost delete: a position delete that a writer
+// committed after its data file had been replaced. Such a file looks unused, but it is the only evidence that deleted
+// rows are still visible. Only commits that the step has not checked yet are examined. head is the plan of the snapshot
+// that changes apply to.
 func (c *Compaction) keepLostDeletes(ctx context.Context, tbl *table.Table, head *planner.Plan, changes manifest.FileChanges) error {
 	removed := map[string]bool{}
 	for _, df := range changes.Remove {
@@ -54,7 +61,9 @@ func (c *Compaction) keepLostDeletes(ctx context.Context, tbl *table.Table, head
 	return check.RejectLostDeletes(ctx, tbl, o)
 }
 
-// RebaseLateDeletes implements commit.Rewrite.
+// RebaseLateDeletes implements commit.Rewrite. After the rewrite has been committed, a writer may still delete rows
+// from the replaced files. RebaseLateDeletes prepares a commit that deletes the same rows from the new files. It
+// returns nil if there are no such deletes.
 func (rc *rewriteCommit) RebaseLateDeletes(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	if history.HeadString(r.Table) == fmt.Sprint(*rc.round.Result.SnapshotID) {
 		return nil, nil
@@ -66,18 +75,21 @@ func (rc *rewriteCommit) RebaseLateDeletes(ctx context.Context, r *commit.Round)
 	return late, nil
 }
 
-// lateDeleteCommit is the commit.Prepared that deletes the rows from a rewrite's outputs that writers have deleted
-// from its inputs after the commit.
+// lateDeleteCommit is the commit.Prepared that applies late deletes to the outputs of a committed rewrite. A late
+// delete is a position delete that a writer committed after the rewrite, but that still references one of its inputs.
+// Without this commit, the deleted rows would stay visible.
 type lateDeleteCommit struct {
 	rewrite *rewriteCommit
 	round   *commit.Round
 
 	head   *planner.Plan
-	writes []int64              // the snapshots with late deletes
-	rows   deletefile.Positions // that they delete from the inputs
+	writes []int64              // the IDs of the snapshots that added late deletes
+	rows   deletefile.Positions // the rows that those snapshots delete from the rewrite's inputs
 }
 
-// plan selects the snapshots whose lost deletes can all be rebased. If there are only others, it returns ErrBroken.
+// plan finds the late deletes in tbl that can be applied to the rewrite's outputs, and stores them in l.writes and
+// l.rows. Both are empty if no delete references a replaced file. If there are such deletes, but those of no snapshot
+// can be applied completely, plan returns ErrBroken.
 func (l *lateDeleteCommit) plan(ctx context.Context, tbl *table.Table) (err error) {
 	w, c := l.rewrite, l.rewrite.compaction
 	for _, r := range w.results {
@@ -94,6 +106,8 @@ func (l *lateDeleteCommit) plan(ctx context.Context, tbl *table.Table) (err erro
 		c.checkedSequence = l.head.SequenceNumber
 	}
 
+	// The commit will record whole snapshots as resolved. A snapshot is therefore selected only if all of its lost
+	// deletes reference inputs of this rewrite whose rows can still be located.
 	inputs := map[string]bool{}
 	for _, r := range w.results {
 		canRebase := r.CanRebaseLateDeletes(l.head.Snapshot)

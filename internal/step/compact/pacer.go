@@ -10,32 +10,37 @@ import (
 	"compactor/internal/planner"
 )
 
-// Costs that stand in for a measurement.
+// The duration of a round is estimated from these speeds if no similar round has been measured.
 const (
 	assumedBytesPerSecond = 32 << 20 // two cores sort about 50 MB/s from a local disk
 	assumedFilesPerSecond = 250      // eight concurrent requests of about 30 ms
-	// assumptionMargin is how much slower than assumed a round can be without exceeding a time limit.
+	// assumptionMargin is the safety factor for estimates from the assumed speeds. A round can take this many times
+	// longer than estimated without exceeding a time limit.
 	assumptionMargin = 8
 )
 
 const (
-	// A round yields to waiting writers, so commits only save progress. Rounds last commitIntervalFactor
-	// times as long as MaxHold, up to maxCommitInterval.
+	// commitIntervalFactor is the desired duration of a round, as a multiple of MaxHold, and maxCommitInterval caps
+	// that duration. A long round does not block writers, because it yields the claim. Commits in between only save
+	// progress.
 	commitIntervalFactor = 20
 	maxCommitInterval    = time.Hour
 
-	// maxRoundDuration has a margin, because a round that outlasts MinOrphanAge cannot commit.
+	// maxRoundDuration is the longest that a round is planned to take. A round that outlasts gc.MinOrphanAge cannot
+	// commit, because orphan removal may have deleted its files. Half of that leaves a margin.
 	maxRoundDuration = gc.MinOrphanAge / 2
 
-	// contentionDivisor shortens the rounds once other writers have invalidated a quarter of a round's groups.
-	// One busy partition among many costs less than the cores that short rounds leave idle.
+	// contentionDivisor defines when rounds are shortened to MaxHold: once other writers have invalidated a quarter of
+	// a round's groups. Below that, repeating a few groups costs less than the cores that short rounds leave idle.
 	contentionDivisor = 4
 
-	// rewriteTimeDivisor reserves a quarter of a round for the rewrite. If planning and committing take
-	// more than the rest, smaller rounds would not be much shorter, but there would be many more.
+	// rewriteTimeDivisor caps the measured duration of a round at four times the duration of its rewrite. If planning
+	// and committing take more than three quarters of a round, smaller rounds would not be much shorter, but there
+	// would be many more.
 	rewriteTimeDivisor = 4
 
-	// MaxRoundTasks limits a distributed round. A task adds about 1 KB to a Spark statement.
+	// MaxRoundTasks is the maximum number of tasks in one round of a distributed compaction. Each task adds about 1 KB
+	// to a Spark statement.
 	MaxRoundTasks = 2000
 )
 
@@ -55,19 +60,22 @@ func (w *workload) add(groups ...planner.Group) {
 	}
 }
 
-// pacer sizes rounds to fit the commit interval and the time that is left.
+// pacer decides how many groups each round rewrites. A round should commit often enough to save progress, and must end
+// within the time that is left. pacer estimates durations from the previous round, or else from assumed speeds.
 type pacer struct {
 	opts    Options
-	maxHold time.Duration
+	maxHold time.Duration // after which a round yields the claim; 0 means never
 
-	last        workload // the latest committed round
-	lastSeconds float64  // its duration; 0 before the first commit
-	contended   bool     // see contentionDivisor
+	last        workload // the size of the latest finished round
+	lastSeconds float64  // its duration; 0 until a round has finished
+	contended   bool     // other writers have invalidated many groups; see contentionDivisor
 }
 
 func newPacer(o Options, maxHold time.Duration) pacer { return pacer{opts: o, maxHold: maxHold} }
 
-// observe records a finished round. total is its duration, which includes rewriteTime.
+// observe records the size and duration of a finished round, from which later rounds are estimated. groups are the
+// groups that it attempted, and invalidated is how many of them other writers invalidated. total is the round's
+// duration, which includes rewriteTime.
 func (p *pacer) observe(groups []planner.Group, invalidated int, rewriteTime, total time.Duration) {
 	p.contended = p.contended || contentionDivisor*invalidated >= len(groups)
 	p.last = workload{}
@@ -75,7 +83,8 @@ func (p *pacer) observe(groups []planner.Group, invalidated int, rewriteTime, to
 	p.lastSeconds = min(total, rewriteTimeDivisor*rewriteTime).Seconds()
 }
 
-// roundSize returns how many leading groups the next round should rewrite: as many as fit, and at least one.
+// roundSize returns how many groups from the start of groups the next round should rewrite: as many as fit into its
+// time, and at least one.
 func (p *pacer) roundSize(groups []planner.Group) int {
 	o := p.opts
 	if o.Distributed {
@@ -85,6 +94,7 @@ func (p *pacer) roundSize(groups []planner.Group) int {
 		return len(groups)
 	}
 
+	// limit is the time in seconds that the round must not exceed. interval is the desired time between commits.
 	limit, interval := maxRoundDuration.Seconds(), math.Inf(1)
 	switch {
 	case p.maxHold == 0:
@@ -113,7 +123,8 @@ func (p *pacer) roundSize(groups []planner.Group) int {
 	return max(n, p.fitInTime(concurrent, limit, math.Inf(1)))
 }
 
-// usefulConcurrency returns how many groups it takes to use all cores or all of the bandwidth.
+// usefulConcurrency returns how many groups must be rewritten concurrently to use all cores, or all of the bandwidth if
+// that takes fewer.
 func (p *pacer) usefulConcurrency() int {
 	if bandwidth := p.opts.Sort.BytesPerSecond; bandwidth > 0 {
 		return min(p.opts.Parallel, int(bandwidth/assumedBytesPerSecond)+1)
@@ -121,8 +132,9 @@ func (p *pacer) usefulConcurrency() int {
 	return p.opts.Parallel
 }
 
-// fitInTime returns how many leading groups fit into both limit and interval, which are in seconds.
-// Exceeding the interval is harmless, so only the limit needs a margin.
+// fitInTime returns how many groups from the start of groups can be rewritten within both limit and interval, which are
+// in seconds. The result may be 0. limit is a deadline, so an estimate from assumed speeds must meet it with a safety
+// margin. interval is only the desired time between commits, and needs no margin.
 func (p *pacer) fitInTime(groups []planner.Group, limit, interval float64) int {
 	slowdown := 1.0
 	if assumed := p.assumedSeconds(p.last); assumed > 0 {
@@ -141,8 +153,10 @@ func (p *pacer) fitInTime(groups []planner.Group, limit, interval float64) int {
 	return len(groups)
 }
 
-// measuredSeconds extrapolates from the last round. Whatever a byte and a file cost, a round with at
-// most k times as many of each takes at most k times as long.
+// measuredSeconds estimates the duration of w from the last round. It returns +Inf if no round has finished yet.
+//
+// Whatever a byte and a file cost, a round with at most k times as many of each takes at most k times as long. If 10
+// GiB in 100 files took 200 seconds, then 20 GiB in 300 files take at most 600 seconds.
 func (p *pacer) measuredSeconds(w workload) float64 {
 	if p.lastSeconds == 0 {
 		return math.Inf(1)
@@ -154,14 +168,16 @@ func (p *pacer) measuredSeconds(w workload) float64 {
 	return seconds
 }
 
-// assumedSeconds estimates the duration of a rewrite that resembles no measured round.
+// assumedSeconds estimates the duration of w without any measurement, from assumed speeds for bytes and files. Limits
+// on bandwidth and requests lower those speeds.
 func (p *pacer) assumedSeconds(w workload) float64 {
 	bytesPerSecond := p.opts.Sort.bytesPerSecond()
 	filesPerSecond := min(assumedFilesPerSecond, cmp.Or(p.opts.RequestsPerSecond, assumedFilesPerSecond))
 	return float64(w.bytes)/float64(bytesPerSecond) + float64(w.files)/float64(filesPerSecond)
 }
 
-// estimateRounds returns how many rounds all groups would take at the assumed costs.
+// estimateRounds predicts for a dry run how many rounds it takes to rewrite groups. It uses the assumed speeds, and
+// ignores the time that is left in the run.
 func estimateRounds(groups []planner.Group, p pacer) int {
 	p.opts.TimeLeft = nil
 	rounds := 0

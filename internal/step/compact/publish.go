@@ -18,11 +18,16 @@ import (
 	"compactor/internal/planner/tableplan"
 )
 
-// ErrAlreadyPublished means that all outputs that were given to Publish are live.
+// ErrAlreadyPublished means that Publish had nothing to commit, because the table already contains all output files of
+// the given results.
 var ErrAlreadyPublished = errors.New("all results were already published")
 
-// Reproduce starts planning again with the options of an earlier plan. It yields the batches of base,
-// the version that was planned. The sequence ends after an error.
+// Reproduce repeats the planning of a distributed compaction, so that the results of its workers can be matched with
+// their groups and published. base and o are the table version and the options of the original plan. Planning is
+// deterministic, so the groups are the same.
+//
+// The sequence has one plan for each batch of the table. Each is the current plan for Publish and PublishDeletes until
+// the next is yielded. The sequence ends after an error.
 func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner.Options) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		// The reproduced plan skips the same files as the original, and they have been reported.
@@ -42,16 +47,21 @@ func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner
 	}
 }
 
-// Batch is a part of a reproduced plan.
+// Batch is one of the plans that Reproduce yields. A table has several only if it has too many files to be planned in
+// memory at once.
 type Batch struct {
 	Plan   *planner.Plan
 	IsLast bool
 }
 
-// Publish checks groups of the current batch that were rewritten elsewhere against base, the version that
-// they were planned on, and commits them on the head of the branch. No output is older than plannedAt.
+// Publish commits groups that other processes have rewritten. The results must belong to the plan that Reproduce
+// yielded last. Publish checks their row counts against base, the table version that they were planned on, and commits
+// them on the head of the branch. current is a recently loaded version of the table.
 //
-// It returns ErrAlreadyPublished if all outputs are live, and ErrSkipped if other writers have
+// plannedAt is when the plan was made, so no output is older. The commit fails once the outputs may be old enough for
+// orphan removal.
+//
+// Publish returns ErrAlreadyPublished if the table already contains all outputs, and ErrSkipped if other writers have
 // invalidated all groups.
 func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, results []engine.Result, plannedAt time.Time) error {
 	results, err := c.Tally.filterSucceeded(results)
@@ -70,6 +80,8 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 	if c.Tally.Commits() == 0 {
 		c.Tally.setTableSize(head.Live)
 	}
+
+	// Leave out the groups that an earlier Publish has committed.
 	results = slices.DeleteFunc(slices.Clone(results), func(r engine.Result) bool { return isLive(head, r.Outputs) })
 	if len(results) == 0 {
 		return ErrAlreadyPublished
@@ -82,8 +94,9 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 	})
 }
 
-// PublishDeletes converts and merges the delete files of the current batch, as the reproduced plan specifies. It does
-// not while results are outstanding, which new position deletes could invalidate.
+// PublishDeletes converts and merges the delete files of the plan that Reproduce yielded last. It changes nothing while
+// any group still lacks a successful result, because new position deletes could invalidate that result. It then adds a
+// note to the step's result if equality deletes stay unconverted.
 func (c *Compaction) PublishDeletes(ctx context.Context) error {
 	if len(c.Tally.left) == 0 {
 		return c.executeDeletes(ctx)
@@ -115,7 +128,9 @@ type publishedCommit struct {
 	submitted []engine.Result // all groups, including any that a rebase drops
 }
 
-// Rebase never returns commit.ErrInvalidated, because this process cannot prepare the work again.
+// Rebase drops the groups that other writers have invalidated in tbl. If no group is left, it returns
+// ErrAlreadyPublished or ErrSkipped. It never returns commit.ErrInvalidated, which asks for the work to be prepared
+// again, because this process cannot repeat the rewrite.
 func (p publishedCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	if err := p.rewriteCommit.Rebase(ctx, tbl); !errors.Is(err, commit.ErrInvalidated) {
 		return err

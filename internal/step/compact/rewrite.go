@@ -21,15 +21,16 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// rewriteRounds is the commit.Work that rewrites the groups of the current batch.
+// rewriteRounds is the commit.Work that rewrites data files. Each round rewrites and commits some groups of the current
+// plan, until none is left.
 type rewriteRounds struct {
 	compaction *Compaction
 	pacer      pacer
 	workers    Workers // nil if this process rewrites the groups
 
-	replanned bool // the plan is no longer the one from before the first round
+	replanned bool // Prepare has been called, so later calls keep the groups instead of planning again
 
-	invalidated *roundCommit // the last round, until its dropped groups are requeued
+	invalidated *roundCommit // the last round, if other writers invalidated groups that are not yet requeued
 }
 
 func (rr *rewriteRounds) run(ctx context.Context) error {
@@ -40,8 +41,9 @@ func (rr *rewriteRounds) run(ctx context.Context) error {
 	return c.committer.Run(ctx, commit.ClaimWork, rr)
 }
 
-// Pending also requeues groups and reads a large table's new manifests, including those of the previous round, so
-// that the claim need not cover that.
+// Pending reports whether the plan has groups left to rewrite. It also does slow preparations while the claim is not
+// held. It requeues the groups that other writers invalidated in the last round. For a table that is planned in
+// batches, it reads the new manifests, including those of the last round.
 func (rr *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 	if last := rr.invalidated; last != nil {
 		rr.invalidated = nil
@@ -68,6 +70,8 @@ func (rr *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 // Prepare rewrites and checks as many groups as fit into one round. It returns nil if no group succeeded.
 func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
 	c := rr.compaction
+
+	// The number of workers can change between rounds. The round has no table yet if it starts without the claim.
 	if rr.workers != nil {
 		if rr.pacer.opts.Parallel, err = rr.workers.Slots(ctx); err != nil {
 			return nil, err
@@ -98,6 +102,7 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 		c.adopt(tbl, plan)
 	}
 
+	// Rewrite the next groups. The loop repeats only if none of them succeeds.
 	for len(c.plan.Groups) > 0 {
 		groups := c.plan.Groups[:rr.pacer.roundSize(c.plan.Groups)]
 		if c.committer.IsOvertime() { // The group that was requeued last is the most likely to succeed.
@@ -113,6 +118,8 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 			groups = slices.DeleteFunc(slices.Clone(groups), func(g planner.Group) bool { return !hasResult(results, g) })
 		}
 
+		// Sort out the failures. A missing input is no failure if its snapshot has expired: the round is then repeated.
+		// A failed integrity check ends the step, and other failures affect only their groups.
 		if err := r.CheckNotExpired(ctx, failuresOf(results)...); err != nil {
 			return nil, err
 		}
@@ -120,6 +127,8 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 		if err != nil {
 			return nil, err
 		}
+
+		// Check the row counts before the commit, which would otherwise make lost or duplicated rows part of the table.
 		if len(succeeded) > 0 {
 			rewritten, err := checkRewrite(ctx, c, tbl, r, succeeded)
 			return &roundCommit{rewriteCommit: rewritten, groups: groups, rewriteTime: rewriteTime}, err
@@ -134,6 +143,8 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 	return nil, nil
 }
 
+// rewrite writes the outputs of groups, in this process or through the workers. Workers may return results for only
+// some of the groups.
 func (rr *rewriteRounds) rewrite(ctx context.Context, r *commit.Round, groups []planner.Group) ([]engine.Result, error) {
 	if rr.workers == nil {
 		return rr.compaction.rewriter.Rewrite(ctx, r.Table, r.Files, groups)
@@ -148,6 +159,7 @@ func hasResult(results []engine.Result, g planner.Group) bool {
 	return slices.ContainsFunc(results, func(r engine.Result) bool { return r.Group.ID == g.ID })
 }
 
+// failuresOf returns the errors of the failed groups in results, and of the files that were skipped.
 func failuresOf(results []engine.Result) (failures []error) {
 	for _, r := range results {
 		if r.Err != nil {
@@ -165,14 +177,17 @@ func errorsOf(skipped []engine.SkippedFile) (errs []error) {
 	return errs
 }
 
-// roundCommit is a rewriteCommit whose groups were rewritten during the round.
+// roundCommit is the commit.Prepared of a round that rewrites groups from the plan, as opposed to publishing earlier
+// results. It adds to rewriteCommit what later rounds need: it updates the plan and the estimate of the speed.
 type roundCommit struct {
 	*rewriteCommit
 
-	groups      []planner.Group // that the round attempted
+	groups      []planner.Group // all groups that the round attempted, including those that failed
 	rewriteTime time.Duration
 }
 
+// Rebase adapts the round's results to the current snapshot of tbl. If other writers have invalidated all groups, they
+// stay in the plan for a later round, and the error also wraps commit.ErrRequeued.
 func (rc *roundCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	err := rc.rewriteCommit.Rebase(ctx, tbl)
 	if errors.Is(err, commit.ErrInvalidated) {
@@ -187,7 +202,8 @@ func (rc *roundCommit) Committed(snapshotID int64) {
 	rc.updatePlan()
 }
 
-// updatePlan removes the round's groups from the plan, except for the groups that a rebase dropped.
+// updatePlan removes the groups that the round attempted from the plan, and reports the round's duration to the pacer.
+// Groups that other writers invalidated stay in the plan, and are requeued before the next round.
 func (rc *roundCommit) updatePlan() {
 	c := rc.compaction
 	c.rewrites.pacer.observe(rc.groups, len(rc.dropped), rc.rewriteTime, rc.round.Elapsed())
@@ -198,7 +214,9 @@ func (rc *roundCommit) updatePlan() {
 	}
 }
 
-// requeue moves the dropped groups to the end of the plan. It may read delete files, so the claim must not be held.
+// requeue moves the groups that other writers invalidated in this round to the end of the plan, for another attempt. A
+// group that keeps being invalidated is split, and finally skipped; see planner.Plan.Requeue. requeue may read delete
+// files, so the claim must not be held.
 func (rc *roundCommit) requeue(ctx context.Context) error {
 	c := rc.compaction
 	storage, err := tableio.Open(ctx, rc.round.Table)
@@ -232,8 +250,9 @@ func (rc *roundCommit) requeue(ctx context.Context) error {
 	return nil
 }
 
-// Unused adds the outputs of dropped groups, which only this round knows. The outputs of workers are left to orphan
-// removal, because a result could name any file.
+// Unused returns the files to delete after the commit: those of superseded that the commit does not reference, and the
+// outputs of groups that other writers invalidated. The outputs of workers are left to orphan removal instead, because
+// a worker's result could name any file, even a live one.
 func (rc *roundCommit) Unused(superseded []string) []string {
 	if rc.compaction.opts.Distributed {
 		return rc.rewriteCommit.Unused(superseded)
@@ -245,7 +264,8 @@ func (rc *roundCommit) Unused(superseded []string) []string {
 	return rc.rewriteCommit.Unused(unused)
 }
 
-// rewriteCommit is the commit.Prepared of rewritten groups.
+// rewriteCommit is the commit.Prepared that replaces the input files of rewritten groups with their outputs. The groups
+// have passed the row count check.
 type rewriteCommit struct {
 	compaction *Compaction
 	round      *commit.Round
@@ -256,12 +276,14 @@ type rewriteCommit struct {
 	rowCheck  engine.CheckResult   // from the latest check or rebase
 	manifests manifest.Replacement // reuses manifests across commit attempts
 
-	// The last rebase followed lastDeletes new position delete files, and took lastRebase.
+	// lastDeletes is the number of new position deletes that the last rebase found, by file, and lastRebase is its
+	// duration. They show whether rebasing catches up with the writers; see dropIfFallingBehind.
 	lastDeletes int
 	lastRebase  time.Duration
 }
 
-// checkRewrite checks the row counts of results against tbl, the version that the batch was planned on.
+// checkRewrite checks that the outputs of each result have as many rows as its inputs, less the deleted rows. It
+// returns the results as work that is ready to commit. tbl is the version of the table that c.plan was made on.
 func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commit.Round, results []engine.Result) (*rewriteCommit, error) {
 	rowCheck, err := c.rewriter.Check(ctx, tbl, c.plan, results)
 	if err != nil {
@@ -270,6 +292,8 @@ func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commi
 	return &rewriteCommit{compaction: c, round: r, plan: c.plan, results: results, rowCheck: rowCheck}, nil
 }
 
+// Rebase adapts the results to the current snapshot of tbl, which other writers have committed since the rewrite. It
+// drops the groups that they have invalidated, and returns commit.ErrInvalidated if no group is left.
 func (rc *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	c := rc.compaction
 	head, err := tableplan.Refresh(ctx, tbl, rc.plan)
@@ -304,9 +328,12 @@ func (rc *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 
 var errFallingBehind = errors.New("other writers delete its rows faster than the deletes can be applied to the outputs")
 
-// dropIfFallingBehind invalidates the groups that have new position deletes in head, if rebasing does not catch up.
-// A rebase that outlasts its hold lets writers add more deletes. Unless there are far fewer each time, the round
-// could commit only by keeping them waiting.
+// dropIfFallingBehind gives up on groups whose rows other writers delete faster than a rebase can apply the deletes to
+// the outputs. It sets the error of each result that has new position deletes in head, the plan of the latest snapshot.
+//
+// A rebase that takes longer than the claim may be held lets writers add more deletes, which need another rebase. The
+// groups are given up after such a rebase, unless the number of new deletes has at least halved. The round could
+// otherwise commit only by keeping the writers waiting.
 func (rc *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
 	var changed []*engine.Result
 	deletes := 0
@@ -327,7 +354,8 @@ func (rc *rewriteCommit) dropIfFallingBehind(head *planner.Plan) {
 }
 
 func (rc *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	// Published results were not planned here, and a converter may have started since.
+	// Removing data files would stop Flink's equality delete converter for good. Plan has checked for a converter, but
+	// one may have started since, and published results do not go through Plan.
 	if err := streams.CheckNotStaging(tbl, rc.plan.StreamMaxAge()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
@@ -353,14 +381,17 @@ func (rc *rewriteCommit) Committed(snapshotID int64) {
 		Int("files_in", rep.Change.FilesIn).Int("files_out", rep.Change.FilesOut).Msg("round committed")
 }
 
-// Unused keeps the manifests and delete files that the last request took over from an earlier one.
+// Unused returns the files to delete after the commit. superseded has the files that were written for earlier commit
+// attempts. The final attempt may have reused some of their manifests and delete files, so those are not returned.
 func (rc *rewriteCommit) Unused(superseded []string) []string {
 	return withoutCommitted(slices.Clone(superseded), engine.Changes(rc.results, rc.rowCheck), &rc.manifests)
 }
 
+// wasDropped reports whether a rebase has removed g from the commit, because other writers invalidated its rewrite.
 func (rc *rewriteCommit) wasDropped(g planner.Group) bool { return hasResult(rc.dropped, g) }
 
-// withoutCommitted removes from paths the files that changes add and the manifests that were last staged.
+// withoutCommitted returns the paths that are safe to delete after a commit. It leaves out the files that the commit
+// added, according to changes, and the manifests that it references. It modifies paths.
 func withoutCommitted(paths []string, changes manifest.FileChanges, manifests *manifest.Replacement) []string {
 	added := make(map[string]bool)
 	for _, a := range changes.Add {

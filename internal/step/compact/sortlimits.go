@@ -13,12 +13,12 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// SortLimits lets sorted groups grow beyond Plan.MaxGroupBytes, because only the outputs of one group
-// have disjoint ranges. See ADR 20.
+// SortLimits has the resources that determine how large a sorted group may be. Sorted groups may exceed
+// Plan.MaxGroupBytes, because the outputs of separate groups would overlap. See docs/adr/0020-size-of-sorted-groups.md.
 type SortLimits struct {
-	MaxBytes       int64         // input size of a group; 0 leaves Options.Plan unchanged
+	MaxBytes       int64         // the largest input size of a sorted group; 0 leaves Options.Plan unchanged
 	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
-	IsWorker       bool          // the planner is one of the workers, so SpillBytes also applies to tasks
+	IsWorker       bool          // this process both plans and rewrites tasks, so SpillBytes applies to them
 	MaxDuration    time.Duration // time budget of the run; 0 means no limit
 	BytesPerSecond int64         // known upper bound on the throughput; 0 means none
 
@@ -29,11 +29,11 @@ const (
 	// sortTimeDivisor plans a sort for half of the available time. The rest covers the commit and
 	// variation in throughput.
 	sortTimeDivisor = 2
-	// maxDistributedSortBytes keeps a task to minutes on one core, and spreads a large partition over
-	// the workers, whose disks the planner cannot see.
+	// maxDistributedSortBytes limits a sorted group in a distributed compaction. It keeps a task to minutes on one
+	// core, and spreads a large partition over the workers, whose disk space the planner does not know.
 	maxDistributedSortBytes = 8 << 30
-	// frequentDeleteCommits within frequentDeleteWindow suggest that more will follow during a run. One or
-	// two are typical of a batch job that has ended.
+	// frequentDeleteCommits is the number of commits that must have deleted rows within frequentDeleteWindow for more
+	// to be expected during a run. One or two are typical of a batch job that has ended.
 	frequentDeleteCommits = 3
 	frequentDeleteWindow  = time.Hour
 )
@@ -43,18 +43,21 @@ func (l SortLimits) bytesPerSecond() int64 {
 	return min(assumedBytesPerSecond, cmp.Or(l.BytesPerSecond, assumedBytesPerSecond))
 }
 
-// sortableIn returns the size of the largest group to plan for the available time.
+// sortableIn returns the size in bytes of the largest group that can be sorted in half of the available time. The other
+// half is a margin; see sortTimeDivisor.
 func sortableIn(available time.Duration, bytesPerSecond int64) int64 {
 	return int64(float64(bytesPerSecond) * (available / sortTimeDivisor).Seconds())
 }
 
-// sortLimit is a limit on the size of sorted groups.
+// sortLimit is a limit on the input size of sorted groups, with advice for the user on how to raise it.
 type sortLimit struct {
 	bytes  int64
 	advice string // names the cause and how to avoid it
 }
 
-// sortLimit returns the tightest limit.
+// sortLimit returns the maximum input size of a sorted group. It is the lowest of o.Sort.MaxBytes and the limits that
+// follow from distribution, temporary storage, the run's duration and bandwidth. Those limits do not apply if
+// o.Plan.MaxGroupBytes already allows o.Sort.MaxBytes for every group.
 func (o Options) sortLimit() sortLimit {
 	limit := sortLimit{o.Sort.MaxBytes, "raise compact.max_file_group_size (--max-file-group-size) to avoid this"}
 	lower := func(applies bool, bytes int64, advice string) {
@@ -78,9 +81,10 @@ func (o Options) sortLimit() sortLimit {
 	return limit
 }
 
-// hasFrequentDeletes reports whether other writers are likely to invalidate a group while it is sorted.
-// Position deletes cannot be rebased onto the outputs of a worker, so its groups start small. Upserts
-// do not count, because their equality deletes also apply to the outputs.
+// hasFrequentDeletes reports whether other writers have deleted rows so often in the last hour that they are likely to
+// do so again while a group is sorted. Position deletes cannot be rebased onto the outputs of a worker, so a
+// distributed compaction then keeps its groups small. Upserts do not count, because their equality deletes also apply
+// to the outputs.
 func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 	commits := 0
 	for _, s := range snapshots {
@@ -95,8 +99,9 @@ func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 	return commits >= frequentDeleteCommits
 }
 
-// limitSortedGroups sets the size of sorted groups in the plan options. Tasks carry these options,
-// so publishing reproduces the plan regardless of its own disks.
+// limitSortedGroups sets o.Plan.MaxSortBytes, the maximum size of a sorted group, from the available time and space.
+// The tasks of a distributed compaction carry o.Plan, so the process that publishes them reproduces the same groups
+// whatever its own disk space is.
 func (o *Options) limitSortedGroups(tbl *table.Table) {
 	o.Sort.frequentDeletes = hasFrequentDeletes(history.Current(tbl.Metadata()), cmp.Or(o.Plan.Now, time.Now()))
 	if o.Sort.MaxBytes > 0 {
@@ -104,7 +109,8 @@ func (o *Options) limitSortedGroups(tbl *table.Table) {
 	}
 }
 
-// sortNotes explains where the plan weakens the sort.
+// sortNotes returns a note for the user if plan sorts a partition in several groups, whose outputs may overlap. The
+// note says which limit to raise. Otherwise it returns nil.
 func (o Options) sortNotes(plan *planner.Plan) []string {
 	split := plan.SplitSort
 	if o.Sort.MaxBytes == 0 || plan.SortedBy() == "" || split.Partitions == 0 {

@@ -20,19 +20,21 @@ import (
 	"compactor/internal/result"
 )
 
-// Tally keeps the counts of a compaction's result up to date.
+// Tally records the progress of a compaction in the step's result: the groups that were planned, committed, skipped or
+// left, and those that failed.
 type Tally struct {
 	committer *commit.Committer
 	rep       *result.Step
 
-	// What the result held when the current batch was planned.
+	// These are the totals of all earlier batches. A batch can be planned more than once, and each plan's counts are
+	// added to these totals, so that the batch counts only once.
 	earlierGroups, earlierCommits int
 	earlierSkipped                []planner.Skip
 	earlierHeldBack               planner.HeldBack
 
-	overlap *sortorder.Overlap
+	overlap *sortorder.Overlap         // of the table's files, updated after each commit; nil if it is not measured
 	failure error                      // of the first group that failed
-	left    map[string]result.WorkLeft // by group ID
+	left    map[string]result.WorkLeft // the groups that are left for the next run, by ID
 }
 
 // Commits returns the number of commits so far.
@@ -44,7 +46,8 @@ func (t *Tally) Commits() int {
 // Skip records files that are deliberately not rewritten.
 func (t *Tally) Skip(skipped ...planner.Skip) { t.rep.Skipped = append(t.rep.Skipped, skipped...) }
 
-// SkipReasons describes the unusable files of the named table, with advice for those that are missing or corrupt.
+// SkipReasons converts files that the engine could not use into entries for the report, with advice for files that are
+// missing or corrupt. name is the table's name, which the advice mentions.
 func SkipReasons(name string, files []engine.SkippedFile) []planner.Skip {
 	return engine.SkipReasons(files, func(err error) string { return check.Suggest(err, name).Error() })
 }
@@ -56,6 +59,7 @@ func (t *Tally) failGroup(g planner.Group, err error) {
 	t.Leave(g)
 }
 
+// fail adds entry to the failures in the step's result. It keeps err if this is the first failure.
 func (t *Tally) fail(entry planner.Skip, err error) {
 	t.rep.Failed = append(t.rep.Failed, entry)
 	t.failure = cmp.Or(t.failure, err)
@@ -66,7 +70,8 @@ func (t *Tally) Leave(g planner.Group) {
 	t.left[g.ID] = result.WorkLeft{Files: len(g.Files), Bytes: g.Bytes}
 }
 
-// leaveBatches leaves the rest of the current batch, and the files of the batches that were not planned.
+// leaveBatches records the work that is left for the next run when the step stops early: the remaining groups of the
+// current plan, and unplannedFiles files in the parts of a large table that were not planned yet.
 func (t *Tally) leaveBatches(current *planner.Plan, unplannedFiles int) {
 	t.rep.FilesLeft = unplannedFiles
 	for _, g := range current.Groups {
@@ -74,6 +79,7 @@ func (t *Tally) leaveBatches(current *planner.Plan, unplannedFiles int) {
 	}
 }
 
+// startBatch saves the totals so far, to which setPlan adds the counts of the next batch.
 func (t *Tally) startBatch() {
 	t.earlierGroups = t.rep.Groups
 	t.earlierCommits = t.Commits()
@@ -81,9 +87,12 @@ func (t *Tally) startBatch() {
 	t.earlierHeldBack = t.rep.HeldBack
 }
 
+// hasCommittedBatch reports whether the step has made a commit since the current batch began.
 func (t *Tally) hasCommittedBatch() bool { return t.Commits() > t.earlierCommits }
 
-// setPlan records the plan of the current batch, in place of an earlier plan of the same batch.
+// setPlan records the groups, skipped files and notes of plan in the step's result. If the same batch was planned
+// before, the new counts replace the earlier ones. skipped has further entries to report, from the plans for delete
+// files.
 func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.Skip, sortNotes []string) {
 	rep := t.rep
 	rep.Groups = t.earlierGroups + len(plan.Groups)
@@ -106,6 +115,8 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	}
 }
 
+// setTableSize records live as the size of the table before the compaction. The number of small files stays unknown if
+// a condition kept some manifests from being read.
 func (t *Tally) setTableSize(live snapshot.Totals) {
 	t.rep.SmallFilesLeft = nil
 	if live.PrunedFiles == 0 {
@@ -116,7 +127,8 @@ func (t *Tally) setTableSize(live snapshot.Totals) {
 	t.rep.Before = result.TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
-// splitGroup records that a group continues in the given number of parts.
+// splitGroup updates the number of groups after one group was split into parts for another attempt. It does nothing for
+// fewer than two parts.
 func (t *Tally) splitGroup(parts int) {
 	if parts < 2 {
 		return
@@ -162,7 +174,8 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 	return succeeded, integrityErr
 }
 
-// commitGroups records groups that were committed on the snapshot of plan.
+// commitGroups updates the step's page counts, number of small files and overlap after results were committed. plan is
+// the plan of the snapshot that the commit was based on.
 func (t *Tally) commitGroups(plan *planner.Plan, results []engine.Result) {
 	addPages(t.rep, results)
 	updateSmallFiles(t.rep, plan, results)
@@ -183,7 +196,9 @@ func (t *Tally) commitGroups(plan *planner.Plan, results []engine.Result) {
 	}
 }
 
-// commitDeletes records what a commit on the snapshot of plan did to delete files and malformed manifests.
+// commitDeletes updates the step's counts after a commit that removed and added the given delete files. plan is the
+// plan of the snapshot that the commit was based on. Its malformed manifests count as repaired, because every commit
+// rewrites them.
 func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataFile) {
 	rep := t.rep
 	rep.DeletesRemoved += len(removed)
@@ -204,7 +219,8 @@ func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataF
 	count(added, 1)
 }
 
-// conclude sets the final status. noWork is the planner's explanation of an empty plan.
+// conclude sets the step's final status from the counts, and returns an error if anything failed or was skipped. noWork
+// is the explanation to report if there was nothing to do.
 func (t *Tally) conclude(noWork string) error {
 	committer, rep := t.committer, t.rep
 	switch unfinished := len(rep.Failed) + len(rep.Skipped); {
@@ -220,7 +236,8 @@ func (t *Tally) conclude(noWork string) error {
 	}
 }
 
-// finish adds the remaining work and the final overlap.
+// finish completes the step's result with the work that is left for the next run, and the overlap of the files after
+// the last commit.
 func (t *Tally) finish() {
 	// Pages is set only after a commit. The claim has been released, so this delays no writer.
 	if t.overlap != nil && t.rep.Pages != nil {
@@ -276,6 +293,7 @@ func addPages(s *result.Step, results []engine.Result) {
 	}
 }
 
+// changeOf returns the total files, bytes and rows that results have read and written.
 func changeOf(results []engine.Result) result.Change {
 	var sum result.Change
 	for _, r := range results {
@@ -288,9 +306,11 @@ func changeOf(results []engine.Result) result.Change {
 	return sum
 }
 
-// maxListedFiles is the number of files after which a report stops listing the groups of batches.
+// maxListedFiles limits the report of a dry run on a table that is planned in batches. Once it lists this many files,
+// further groups count only toward the totals.
 const maxListedFiles = 10_000
 
+// addGroups adds the groups of p to r, the report of a dry run.
 func addGroups(r *result.Plan, tbl *table.Table, p *planner.Plan) {
 	for _, g := range p.Groups {
 		full := p.IsBatch() && r.Total.Files >= maxListedFiles

@@ -1,10 +1,10 @@
-// Package distributed splits a compaction into tasks that other processes rewrite, and commits their
-// results. Workers take no claim and commit nothing. The process that commits checks every result
-// against its own plan, and holds the claim only for the commit.
-// docs/adr/0009-workers-rewrite-one-process-commits.md explains the design.
+// Package distributed splits a compaction into tasks that other processes rewrite, and commits their results. Workers
+// take no claim and commit nothing. The process that commits checks every result against its own plan, and holds the
+// claim only for the commit. docs/adr/0009-workers-rewrite-one-process-commits.md explains the design.
 //
-// [Remote] and [RunShard] distribute the rounds of package compact. [Tasks], [Work] and [Publish] are
-// the stages of a single round, for a scheduler that compactor does not call.
+// There are two ways to use the package. [Remote] and [RunShard] run a whole compaction in rounds, like package
+// compact, but have other processes rewrite the file groups of each round. [Tasks], [Work] and [Publish] are the three
+// stages of a single round, for an external scheduler that calls each stage itself.
 package distributed
 
 import (
@@ -29,13 +29,16 @@ type Options struct {
 	Rewrite  RewriteSettings // copied into each Task
 }
 
-// coordinator is the state of a process that plans or publishes.
+// coordinator holds the state of the compaction step in a process that plans tasks, commits their results or runs a
+// shard.
 type coordinator struct {
 	opts       Options
 	committer  *commit.Committer
 	compaction *compact.Compaction
 }
 
+// newCoordinator begins a step on tbl. step is the name under which the step is reported. It overrides the options that
+// a distributed compaction depends on: for example, the claim is held only for commits.
 func newCoordinator(o Options, step string, tbl *table.Table) *coordinator {
 	o.Compact.Plan.Now = cmp.Or(o.Compact.Plan.Now, time.Now().UTC()) // Publishing must replan with the same time.
 	o.Compact.Distributed = true
@@ -44,8 +47,11 @@ func newCoordinator(o Options, step string, tbl *table.Table) *coordinator {
 	return &coordinator{opts: o, committer: committer, compaction: compact.New(committer, o.Rewriter, o.Compact)}
 }
 
-// Tasks plans a table and returns one task per group. It writes a file list for each. The result lists
-// the skipped files, and has a status only if there are no tasks for a reason other than an error.
+// Tasks plans the compaction of a table and returns one task per file group, for the caller to pass to Work. For each
+// task, it stores the list of the group's files in the table's metadata directory. It commits nothing.
+//
+// The returned step lists the files that the plan skipped. It has a status only if there are no tasks for a reason
+// other than an error.
 func Tasks(ctx context.Context, o Options, tbl *table.Table) ([]Task, result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
 	tasks, err := c.planTasks(ctx, tbl)
@@ -53,7 +59,8 @@ func Tasks(ctx context.Context, o Options, tbl *table.Table) ([]Task, result.Ste
 	return tasks, rep, err
 }
 
-// planTasks returns the tasks that are due. If nothing is due, it concludes the step.
+// planTasks plans all of tbl and returns one task per file group that needs rewriting. If there is no such group, it
+// records the step's final status and returns no tasks. After an error, it deletes the file lists that it has written.
 func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
 	due, err := c.compaction.Plan(ctx, tbl)
 	if !due || err != nil {
@@ -73,7 +80,8 @@ func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 	return tasks, nil
 }
 
-// newTasks returns one task per group, even if it fails to write their file lists.
+// newTasks returns one task per file group, and writes each task's file list. It returns the tasks even together with
+// an error, so that the caller can delete the lists that were written.
 func (c *coordinator) newTasks(ctx context.Context, tbl *table.Table, groups []planner.Group) (tasks []Task, err error) {
 	layout := layoutDigest(tbl)
 	for _, g := range groups {

@@ -22,27 +22,30 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// fileLists stores the group of each task in the table's metadata directory, so that tasks stay small
-// and workers read no manifests. A list is an Avro file of JSON strings; see shardFiles for the reason.
+// fileLists reads and writes the file lists of tasks. A file list describes the data files and deletes of one task's
+// file group, and is stored in the table's metadata directory. Tasks thus stay small, and workers read no manifests. A
+// list is an Avro file of JSON strings, because some object stores restrict the file types in that directory.
 type fileLists struct {
 	storage *store.FS
 	meta    table.Metadata
 }
 
-// openFileLists must be given the table as the catalog returned it, so that no task decides which
-// directory is read or deleted from.
+// openFileLists opens the storage that holds a table's file lists. current must be the table as the catalog returned
+// it, not a version that a task names. Otherwise a forged task could choose the directory that is read or deleted from.
 func openFileLists(ctx context.Context, current *table.Table) (fileLists, error) {
 	storage, err := tableio.Open(ctx, current)
 	return fileLists{storage, current.Metadata()}, err
 }
 
-// path names a list after a digest of the whole task. A modified task therefore has no list.
+// path returns the location of t's file list. The name contains a digest of the whole task, so a worker finds no list
+// for a task that was modified.
 func (l fileLists) path(t Task) string {
 	return property.MetadataLocation(l.meta, "compactor-task-"+digestOf(t)+".avro")
 }
 
-// groupDigest returns a digest of everything that a worker is told about a group. The worker compares
-// it with what it read, and Publish compares it with the table.
+// groupDigest returns the SHA-256, in hexadecimal, of everything that a file list says about g. It becomes Task.Digest.
+// A worker compares Task.Digest with the list that it has read, and Publish compares it with the group that it has
+// planned again from the table.
 func groupDigest(g planner.Group) (string, error) {
 	sum := sha256.New()
 	if err := g.Encode(json.NewEncoder(sum).Encode); err != nil {
@@ -51,7 +54,7 @@ func groupDigest(g planner.Group) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-// writeFileLists stores groups[i] as the list of tasks[i], and sets the task's digest.
+// writeFileLists stores groups[i] as the file list of tasks[i], and sets tasks[i].Digest.
 func writeFileLists(ctx context.Context, current *table.Table, tasks []Task, groups []planner.Group) error {
 	lists, err := openFileLists(ctx, current)
 	if err != nil {
@@ -75,7 +78,7 @@ func (l fileLists) write(t Task, list []byte) error {
 	return nil
 }
 
-// encodeFileList returns the list of a group and its groupDigest.
+// encodeFileList returns the content of g's file list, and the digest that groupDigest would return for g.
 func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
 	var file, line bytes.Buffer
 	// Many lists are encoded at once, and Snappy needs far less memory than the other codecs.
@@ -97,7 +100,8 @@ func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
 	return file.Bytes(), hex.EncodeToString(sum.Sum(nil)), err
 }
 
-// read returns the group of t. planned is the table version that t was planned on.
+// read loads t's file list and returns the file group that it describes. planned is the table version that t was
+// planned on. It returns an error if the list is missing or does not match t.Digest.
 func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
 	path := l.path(t)
 	file, err := l.storage.Open(path)
@@ -123,6 +127,8 @@ func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
 	return g, nil
 }
 
+// decodeFileList is the inverse of encodeFileList. planned and o are the table version and the options with which the
+// group was planned.
 func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (planner.Group, error) {
 	in, err := ocf.NewReader(r)
 	if err != nil {
@@ -139,8 +145,8 @@ func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (plann
 	return g, errors.Join(err, in.Close())
 }
 
-// removeFileLists deletes the lists of tasks that will not run again. Publishing never reads them. A
-// failure only leaves orphan files.
+// removeFileLists deletes the file lists of tasks that will not run again. Only workers read the lists, so the results
+// of these tasks can still be published. A failure is only logged, because orphan removal deletes the lists later.
 func (c *coordinator) removeFileLists(ctx context.Context, current *table.Table, tasks []Task) {
 	if len(tasks) == 0 {
 		return

@@ -23,8 +23,9 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Publish commits the results of Work on the branch that was planned, and deletes the file lists of the
-// tasks that succeeded.
+// Publish commits the files that Work has written, on the branch that the tasks were planned on. current is the table
+// as the catalog has it now, and results must come from one call of Tasks. Unless the whole step fails, Publish then
+// deletes the file lists of the tasks that succeeded.
 func Publish(ctx context.Context, o Options, current *table.Table, results []TaskResult) (result.Step, error) {
 	if len(results) > 0 {
 		current = branchview.Table(current, results[0].Branch)
@@ -44,6 +45,9 @@ func Publish(ctx context.Context, o Options, current *table.Table, results []Tas
 	return c.compaction.End(ctx, err)
 }
 
+// publish checks the workers' results and commits them. A result does not list its input files, so publish plans the
+// original table version again, with the original options, and matches each result with a file group of that plan. A
+// large table is planned in several parts, called batches, and each batch is committed separately.
 func (c *coordinator) publish(ctx context.Context, current *table.Table, results []TaskResult) error {
 	committer := c.committer
 	if len(results) == 0 {
@@ -70,6 +74,8 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		return err
 	}
 
+	// Commit batch by batch. A result whose group is not in this batch waits for a later batch, and is an error if the
+	// last batch does not have its group either.
 	committer.Result.Groups = len(results)
 	alreadyPublished := false
 	for batch, err := range c.compaction.Reproduce(ctx, base, origin.Plan) {
@@ -104,13 +110,16 @@ func (c *coordinator) publish(ctx context.Context, current *table.Table, results
 		}
 	}
 
+	// Publishing the same results twice is not an error.
 	if alreadyPublished && c.compaction.Tally.Commits()+len(committer.Result.Failed)+len(committer.Result.Skipped) == 0 {
 		return committer.Conclude(outcome.NothingToDo, result.AlreadyPublished)
 	}
 	return c.compaction.Conclude()
 }
 
-// leaveGroupsWithoutResult records the groups of plan that are missing from results.
+// leaveGroupsWithoutResult finds the file groups of plan for which the caller of Publish has passed no result, and
+// reports them as work that is left for the next run. It omits groups whose files have changed in current since the
+// plan.
 func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *table.Table, plan *planner.Plan, results []TaskResult) error {
 	hasResult := make(map[string]bool, len(results))
 	for _, r := range results {
@@ -135,8 +144,11 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 	return nil
 }
 
-// selectResults returns one result per group. It runs before the first batch is committed, because a
-// failed integrity check casts doubt on all results.
+// selectResults returns one result per file group, since a task may have run several times. It prefers a success to a
+// failure, and reorders results. origin is any task of the expected plan; a result of another plan is an error.
+//
+// If a selected result reports a failed integrity check, selectResults returns ErrIntegrity. Such a failure casts doubt
+// on all results, so call selectResults before committing any of them.
 func selectResults(results []TaskResult, origin Task) (selected []TaskResult, err error) {
 	// Only the first result of each group is used, so sort successes before failures.
 	slices.SortStableFunc(results, func(a, b TaskResult) int { return cmp.Compare(min(1, len(a.Error)), min(1, len(b.Error))) })
@@ -158,8 +170,11 @@ func selectResults(results []TaskResult, origin Task) (selected []TaskResult, er
 	return selected, nil
 }
 
-// loadResults validates the results of the planned groups and reads their outputs. It also returns the
-// results of other groups.
+// loadResults converts the workers' results for the planned file groups into the form that package compact commits,
+// which includes reading the manifests that list their output files. A task that failed becomes a result with Err set.
+// The results whose group is not in planned are returned unchanged, as others.
+//
+// It returns ErrSkipped if a worker was given other files than the planned group has, or if a result was modified.
 func (c *coordinator) loadResults(
 	ctx context.Context, base *table.Table, planned []planner.Group, results []TaskResult,
 ) (loaded []engine.Result, others []TaskResult, err error) {
@@ -168,6 +183,8 @@ func (c *coordinator) loadResults(
 		groups[g.ID] = g
 	}
 
+	// The commit replaces a group's files with a result's outputs. If the outputs were written from other files, it
+	// would lose some rows and duplicate others.
 	var own []TaskResult
 	for _, r := range results {
 		g, isPlanned := groups[r.Group]
@@ -198,7 +215,8 @@ func (c *coordinator) loadResults(
 	return loaded, others, err
 }
 
-// readOutputs returns the live data files in a result's manifests, including their column statistics.
+// readOutputs returns the data files that a worker wrote for r, including their column statistics. It reads them from
+// the manifests in r.Outputs.
 func readOutputs(ctx context.Context, tbl *table.Table, r TaskResult) (out []iceberg.DataFile, err error) {
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {

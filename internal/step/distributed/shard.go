@@ -29,7 +29,8 @@ type Shard struct {
 
 var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// Validate returns an error that wraps ErrUsage if the shard does not exist, or its run ID cannot be part of a path.
+// Validate returns an error that wraps ErrUsage if Index is not between 0 and Count-1, or if Run cannot be part of a
+// file name.
 func (s Shard) Validate() error {
 	switch {
 	case s.Index < 0 || s.Index >= s.Count:
@@ -43,43 +44,51 @@ func (s Shard) Validate() error {
 const (
 	// shardPollInterval is how often a shard reads another shard's file.
 	shardPollInterval = 500 * time.Millisecond
-	// maxShardSilence is how long a round waits for a shard that sends no heartbeat.
-	maxShardSilence      = 20 * time.Second
+	// maxShardSilence is the longest that shard 0 waits for another shard's next heartbeat before it continues without
+	// that shard.
+	maxShardSilence = 20 * time.Second
+	// heartbeatsPerSilence is how many heartbeats a working shard sends within the time that shard 0 waits for one.
 	heartbeatsPerSilence = 4
 )
 
-// silence is shorter than Wait, so that the other shards outlast the wait for a dead shard.
+// silence returns how long shard 0 waits for a heartbeat before it continues without the silent shard. It is at most
+// half of Wait, so that the healthy shards do not give up on shard 0 while shard 0 waits for a dead shard.
 func (s Shard) silence() time.Duration { return min(maxShardSilence, s.Wait/2) }
 
-// shardRound is the file that shard 0 replaces for every round, and when it ends.
+// shardRound is the content of the file through which shard 0 assigns tasks to the shards. Shard 0 overwrites the file
+// at the start of every round, and once more to announce that the compaction has ended.
 type shardRound struct {
-	ID               string         // unique, even if shard 0 is restarted
-	Tasks            map[int][]Task // by shard
-	Total            int
-	Ended, Succeeded bool
+	ID               string         // unique, even if shard 0 is restarted; empty once Ended is set
+	Tasks            map[int][]Task // by shard index
+	Total            int            // number of tasks of all shards
+	Ended, Succeeded bool           // whether the compaction is over, and whether it ended without an error
 }
 
-// shardStatus is the file with which another shard responds to every round, even if it has no tasks.
+// shardStatus is the content of the file through which a shard other than shard 0 reports its progress. Each shard has
+// its own file, and overwrites it with every heartbeat. It responds to every round, even if it has no tasks, which
+// shows shard 0 that it is alive.
 type shardStatus struct {
-	Round     string
-	Heartbeat int64 // only its changes matter, so clocks need not agree
-	Results   []TaskResult
-	Done      bool
-	Exited    bool // the shard will not respond to another round
+	Round     string       // the shardRound.ID that this status responds to
+	Heartbeat int64        // a timestamp; only its changes matter, so clocks need not agree
+	Results   []TaskResult // of the round's tasks that have finished so far
+	Done      bool         // the shard has finished its work for this round
+	Exited    bool         // the shard will not respond to another round
 }
 
-// shardProcess is a running shard. Shard 0 uses it as its Scheduler.
+// shardProcess is the state of this process as one shard of a compaction. In shard 0, it is also the Scheduler that
+// divides the tasks among the shards.
 type shardProcess struct {
 	coordinator *coordinator
 	shard       Shard
 	files       shardFiles
 
-	round    shardRound  // the latest
-	status   shardStatus // of this shard
-	isAbsent []bool      // by shard
+	round    shardRound  // the latest round that this shard has written or read
+	status   shardStatus // this shard's latest status; unused in shard 0
+	isAbsent []bool      // by shard index: the shard has stopped responding, so shard 0 assigns it no tasks
 }
 
-// RunShard runs one shard. Shard 0 also plans and commits.
+// RunShard takes part in a sharded compaction as shard s, and returns when that shard has no more to do. Every shard
+// rewrites the file groups that are assigned to it. Shard 0 also plans, assigns the groups and commits.
 func RunShard(ctx context.Context, o Options, tbl *table.Table, s Shard) (result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
 	c.committer.Result.Distribution.ShardRun = s.Run
@@ -91,7 +100,9 @@ func RunShard(ctx context.Context, o Options, tbl *table.Table, s Shard) (result
 	return c.compaction.End(ctx, p.follow(ctx))
 }
 
-// lead compacts the table. If it is interrupted, the other shards wait for its restart.
+// lead is the main function of shard 0. It compacts the table with the help of the other shards, and then tells them to
+// exit. If ctx is canceled, it does not tell them, so that they wait for shard 0 to be restarted. If a compaction with
+// the same run ID has already succeeded, lead does nothing.
 func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
 	c := p.coordinator
 	if err := p.files.read(ctx, roundName, &p.round); err != nil && !store.MayBeAbsent(err) {
@@ -111,7 +122,9 @@ func (p *shardProcess) lead(ctx context.Context, tbl *table.Table) error {
 	return err
 }
 
-// Slots also readmits the absent shards that have responded to the latest round.
+// Slots returns how many tasks the responsive shards can run concurrently, assuming that each has shard 0's
+// parallelism. A shard that had stopped responding counts again, and gets tasks again, once it has reported the latest
+// round as done.
 func (p *shardProcess) Slots(ctx context.Context) (slots int, _ error) {
 	for i := range p.isAbsent {
 		var status shardStatus
@@ -125,8 +138,20 @@ func (p *shardProcess) Slots(ctx context.Context) (slots int, _ error) {
 	return slots, nil
 }
 
-// Run deals the tasks to the shards that are present, starting with shard 0.
+// Run runs one round in shard 0. It assigns the tasks to the responsive shards in turn, runs its own share, and
+// collects the results of the other shards. It always returns an error: shard 0's own failure, or else errReassign, so
+// that the tasks of a shard that has stopped responding are assigned again instead of failing.
+//
+// For example, with four shards of which shard 2 has stopped responding, seven tasks are divided as follows:
+//
+//	shard  0        1     2     3
+//	tasks  1, 4, 7  2, 5  none  3, 6
+//
+// Suppose that shard 3 reports the result of task 3 and is then killed. After 20 seconds without a heartbeat (by
+// default), Run marks it as absent and returns six results. The file group of task 6 remains for a later round, which
+// only shards 0 and 1 share, unless an absent shard has responded by then.
 func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, error) {
+	// Announce the assignment. The loop ends, because shard 0 is never absent.
 	p.round = shardRound{ID: uuid.NewString(), Tasks: map[int][]Task{}, Total: len(tasks)}
 	for i := 0; len(tasks) > 0; i = (i + 1) % p.shard.Count {
 		if !p.isAbsent[i] {
@@ -138,6 +163,7 @@ func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, err
 		return nil, err
 	}
 
+	// Watch the other shards while running this shard's tasks.
 	results := make([][]TaskResult, p.shard.Count)
 	errs := make([]error, p.shard.Count)
 	var others sync.WaitGroup
@@ -149,6 +175,7 @@ func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, err
 	ownErr := p.work(ctx, func(r TaskResult) { results[0] = append(results[0], r) })
 	others.Wait()
 
+	// The results that a shard reported before it stopped responding are still used.
 	rep := &p.coordinator.committer.Result
 	for i, err := range errs {
 		if err != nil {
@@ -159,7 +186,8 @@ func (p *shardProcess) Run(ctx context.Context, tasks []Task) ([]TaskResult, err
 	return slices.Concat(results...), cmp.Or(ownErr, errReassign)
 }
 
-// awaitResults returns the results that a shard has reported when it is done or its heartbeats stop.
+// awaitResults waits until the shard with the given index has finished the current round, and returns its results. If
+// the shard exits or its heartbeats stop, awaitResults returns an error together with the results reported until then.
 func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResult, error) {
 	var latest shardStatus
 	for !latest.Done {
@@ -177,7 +205,8 @@ func (p *shardProcess) awaitResults(ctx context.Context, index int) ([]TaskResul
 	return latest.Results, nil
 }
 
-// work runs this shard's tasks of the round. A task that is interrupted has no result.
+// work runs the tasks that the current round assigns to this shard, and calls done with each result. Once ctx has
+// ended, it no longer calls done, so that an interrupted task does not count as failed.
 func (p *shardProcess) work(ctx context.Context, done func(TaskResult)) error {
 	current, err := p.coordinator.committer.Reload(ctx)
 	if err != nil {
@@ -191,7 +220,9 @@ func (p *shardProcess) work(ctx context.Context, done func(TaskResult)) error {
 	})
 }
 
-// follow responds to rounds until shard 0 has ended or the deadline has passed.
+// follow is the main function of every shard except shard 0. It waits for shard 0 to announce a round, runs its tasks
+// of that round, and repeats that until shard 0 has ended or this run's deadline has passed. It fails if shard 0
+// announces nothing for Shard.Wait.
 func (p *shardProcess) follow(ctx context.Context) error {
 	committer := p.coordinator.committer
 	isNew := func(r shardRound) bool { return r.ID != "" && r.ID != p.round.ID }
@@ -213,7 +244,8 @@ func (p *shardProcess) follow(ctx context.Context) error {
 		}
 	}
 
-	// Shard 0 may have started later, and then has a later deadline.
+	// Tell shard 0 not to wait for this shard. Shard 0 may still be running, because it may have started later and then
+	// has a later deadline.
 	p.status.Exited = true
 	if err := p.files.write(ctx, resultsName(p.shard.Index), p.status); err != nil {
 		return err
@@ -228,7 +260,9 @@ func (p *shardProcess) follow(ctx context.Context) error {
 	return committer.Conclude(outcome.Done, result.ShardFinished)
 }
 
-// respond runs the tasks of a round and sends heartbeats. It stops if shard 0 has continued without this shard.
+// respond runs this shard's tasks of the current round. While they run, it regularly writes the shard's status file,
+// which is both a heartbeat and the results so far. If shard 0 has moved on without this shard, respond cancels the
+// remaining tasks and returns nil.
 func (p *shardProcess) respond(ctx context.Context) error {
 	var working errgroup.Group
 	defer working.Wait() //nolint:errcheck // The work is canceled, or its error has been returned.
@@ -240,6 +274,8 @@ func (p *shardProcess) respond(ctx context.Context) error {
 		return p.work(roundCtx, func(r TaskResult) { results <- r })
 	})
 
+	// Write the status at every heartbeat, and once more when the work is done. A result waits for the next of those
+	// writes.
 	counts := &p.coordinator.committer.Result.Distribution
 	heartbeats := time.Tick(p.shard.silence() / heartbeatsPerSilence)
 	p.status = shardStatus{Round: p.round.ID}

@@ -19,22 +19,26 @@ import (
 	"compactor/internal/store/tableio"
 )
 
+// roundName is the name, within shardFiles, of the file that holds the shardRound.
 const roundName = "tasks"
 
+// resultsName returns the name, within shardFiles, of the file that holds a shard's shardStatus.
 func resultsName(index int) string { return fmt.Sprintf("results-%d", index) }
 
-// shardFiles reads and writes the files that shards exchange. Each is an Avro file containing one JSON
-// string, because some object stores restrict the file types in a table's metadata directory. Orphan
-// removal deletes them. Storage is reopened for each file, because credentials may expire in between.
+// shardFiles reads and writes the files through which the shards of one compaction communicate. They are in the table's
+// metadata directory, where orphan removal eventually deletes them. Each is an Avro file containing one JSON string,
+// because some object stores restrict the file types in that directory. Storage is reopened for each file, because
+// credentials may expire in between.
 type shardFiles struct {
 	table  *table.Table
-	prefix string
+	prefix string // start of each file's location, including the run ID
 }
 
 var stringSchema = avro.MustParse(`"string"`)
 
 func (s shardFiles) path(name string) string { return s.prefix + name + ".avro" }
 
+// write creates or overwrites the named file with the JSON encoding of v.
 func (s shardFiles) write(ctx context.Context, name string, v any) error {
 	files, err := tableio.Open(ctx, s.table)
 	if err != nil {
@@ -63,6 +67,7 @@ func encodeAvroString(w io.Writer, payload string) error {
 	return errors.Join(out.Encode(&payload), out.Close())
 }
 
+// read decodes the current content of the named file into the value that into points to.
 func (s shardFiles) read(ctx context.Context, name string, into any) error {
 	files, err := tableio.Open(ctx, s.table)
 	if err != nil {
@@ -87,8 +92,9 @@ func (s shardFiles) read(ctx context.Context, name string, into any) error {
 	return nil
 }
 
-// await polls another shard's file until isReady accepts its content. An unreadable file counts as the zero value,
-// because a read can fail while the file is replaced.
+// await polls the named file, which another shard writes, and returns its content once isReady accepts it. It returns
+// an error after timeout, or at once if storage is misconfigured. For a missing or unreadable file, isReady gets the
+// zero value and polling continues, because a read can fail while the file is being replaced.
 func await[T any](ctx context.Context, files shardFiles, name string, timeout time.Duration, isReady func(T) bool) (T, error) {
 	for deadline := time.Now().Add(timeout); ; {
 		var content T

@@ -25,20 +25,21 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Task identifies one group of a plan. The group's files are listed in the table's metadata directory, so
-// the size of a Task does not depend on them. It contains no credentials, and must not be modified.
+// Task tells a worker to rewrite one file group of a compaction plan. The group's files are listed in a separate file
+// in the table's metadata directory, so the size of a Task does not depend on their number. A Task can be encoded as
+// JSON. It contains no credentials, and must not be modified.
 type Task struct {
-	Version  string          `json:"version"` // compactor version
-	Table    []string        `json:"table"`
+	Version  string          `json:"version"`          // compactor version that planned the task
+	Table    []string        `json:"table"`            // namespace and name
 	Branch   string          `json:"branch,omitempty"` // empty for main
-	Metadata string          `json:"metadata_file"`
-	Snapshot int64           `json:"snapshot_id"`
-	Layout   string          `json:"layout"` // digest of the table's UUID, schema, partition spec, sort order and properties
-	Plan     planner.Options `json:"plan"`
-	Group    string          `json:"group"`
-	Digest   string          `json:"digest"` // digest of the group's file list
-	Files    int             `json:"files"`
-	Bytes    int64           `json:"bytes"`
+	Metadata string          `json:"metadata_file"`    // location of the metadata file that was planned on
+	Snapshot int64           `json:"snapshot_id"`      // ID of the snapshot that was planned on
+	Layout   string          `json:"layout"`           // digest of the UUID, schema, spec, sort order and properties
+	Plan     planner.Options `json:"plan"`             // the options with which Publish reproduces the plan
+	Group    string          `json:"group"`            // ID of the file group within the plan
+	Digest   string          `json:"digest"`           // digest of the group's file list
+	Files    int             `json:"files"`            // number of data files in the group
+	Bytes    int64           `json:"bytes"`            // their total size
 	Rewrite  RewriteSettings `json:"rewrite"`
 }
 
@@ -53,21 +54,23 @@ type RewriteSettings struct {
 // opaque. It can be encoded as JSON.
 type OutputManifest manifest.File
 
-// TaskResult is the outcome of a Task. It must be passed to Publish unmodified.
+// TaskResult is a worker's report on one Task: the files that it wrote, or why it failed. It can be encoded as JSON,
+// and must be passed to Publish unmodified.
 type TaskResult struct {
 	Task
-	Succeeded       bool             `json:"succeeded,omitempty"`
-	Ordered         bool             `json:"ordered,omitempty"` // the outputs preserve the row order of the inputs
-	Outputs         []OutputManifest `json:"outputs,omitempty"`
+	Succeeded       bool             `json:"succeeded,omitempty"`     // the task wrote its outputs
+	Ordered         bool             `json:"ordered,omitempty"`       // the outputs keep the row order of the inputs
+	Outputs         []OutputManifest `json:"outputs,omitempty"`       // manifests that list the new data files
 	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
 	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
-	Error           string           `json:"error,omitempty"`
-	IntegrityFailed bool             `json:"halt,omitempty"` // Error is a failed integrity check
-	Checksum        string           `json:"sum,omitempty"`  // SHA-256 of the other fields
+	Error           string           `json:"error,omitempty"`         // why the task failed, or empty
+	IntegrityFailed bool             `json:"halt,omitempty"`          // Error is a failed integrity check
+	Checksum        string           `json:"sum,omitempty"`           // SHA-256 of the other fields
 }
 
-// computeChecksum binds the outputs to their group. Committing another group's outputs would lose some rows
-// and duplicate others.
+// computeChecksum returns the value for r.Checksum, a digest of all other fields. It lets the committing process detect
+// a modified result, in particular outputs that were attached to another task. Committing another group's outputs would
+// lose some rows and duplicate others.
 func (r TaskResult) computeChecksum() string {
 	r.Checksum = ""
 	return digestOf(r)
@@ -79,7 +82,9 @@ func digestOf(value any) string {
 	return fmt.Sprintf("%x", sha256.Sum256(encoded))
 }
 
-// skippedFiles returns the value of TaskResult.SkippedFiles for a group of which only a part was rewritten.
+// skippedFiles returns a bitmap of the files that are in planned but not in rewritten, for TaskResult.SkippedFiles. Bit
+// i stands for planned.Files[i], so skipping files 0 and 9 gives the bytes 0x02, 0x01. It is empty if no file was
+// skipped.
 func skippedFiles(planned, rewritten planner.Group) []byte {
 	done := make(map[string]bool, len(rewritten.Files))
 	for _, f := range rewritten.Files {
@@ -112,7 +117,12 @@ func (r TaskResult) rewrittenPart(planned planner.Group) planner.Group {
 	return part
 }
 
-// tableOfTask returns the table as it was when t was planned.
+// tableOfTask returns the table as it was when t was planned. current is the table as the catalog has it now, and
+// version is this process's compactor version.
+//
+// If t's metadata file no longer exists, the result is current with t's snapshot as its current snapshot. That requires
+// the snapshot to be retained, and the schema, partition spec, sort order and properties to be unchanged. Otherwise
+// tableOfTask returns ErrSkipped, as it does if another compactor version planned t.
 func tableOfTask(ctx context.Context, current *table.Table, t Task, version string) (*table.Table, error) {
 	if t.Version != version {
 		return nil, fmt.Errorf("%s was planned by version %s, but this is %s; use the same compactor version everywhere: %w", t.Group, t.Version, version, outcome.ErrSkipped)
@@ -142,9 +152,10 @@ func tableOfTask(ctx context.Context, current *table.Table, t Task, version stri
 	return table.New(current.Identifier(), meta, current.MetadataLocation(), current.FS, nil), nil
 }
 
-// readOwnMetadata reads a metadata file from an untrusted location, and verifies that it belongs to current.
-// A file counts as missing unless it is in the metadata log or next to the current one. Forged metadata
-// could drop a column or redirect outputs.
+// readOwnMetadata reads the metadata file that a task names, and verifies that it is a version of current. The location
+// is untrusted, and forged metadata could drop a column or redirect the outputs. The file must therefore be in
+// current's metadata log or in the same directory as current's metadata file. For any other location, the error wraps
+// fs.ErrNotExist.
 func readOwnMetadata(ctx context.Context, current *table.Table, location string) (table.Metadata, error) {
 	dir, _ := path.Split(location)
 	ownDir, _ := path.Split(current.MetadataLocation())
@@ -166,13 +177,15 @@ func readOwnMetadata(ctx context.Context, current *table.Table, location string)
 	return meta, nil
 }
 
-// layoutDigest returns a digest of the table state, other than the snapshot, that a plan depends on.
+// layoutDigest returns the value for Task.Layout: a digest of the table's UUID, schema ID, partition spec, sort order
+// and properties. As long as it is unchanged, planning the same snapshot again yields the same file groups.
 func layoutDigest(tbl *table.Table) string {
 	meta := tbl.Metadata()
 	return digestOf([]any{meta.TableUUID(), tbl.Schema().ID, meta.DefaultPartitionSpec(), meta.DefaultSortOrder(), tbl.Properties()})
 }
 
-// checkSamePlan returns ErrSkipped unless t and origin come from one plan.
+// checkSamePlan returns ErrSkipped unless the two tasks were planned on the same table version and branch, with the
+// same options and the same compactor version.
 func checkSamePlan(t, origin Task) error {
 	sameTable := slices.Equal(t.Table, origin.Table) && t.Metadata == origin.Metadata && t.Snapshot == origin.Snapshot && t.Layout == origin.Layout
 	if !sameTable || t.Branch != origin.Branch || t.Version != origin.Version || !reflect.DeepEqual(t.Plan, origin.Plan) {
@@ -182,8 +195,8 @@ func checkSamePlan(t, origin Task) error {
 	return nil
 }
 
-// checkGroup returns ErrSkipped unless t describes g. The digest shows that the worker was given exactly
-// the files, deletes and counts that the manifests have.
+// checkGroup returns ErrSkipped unless t is a task for exactly g, a file group that this process has planned itself. It
+// compares digests, which shows that the worker was given the same files, deletes and counts that the manifests have.
 func (t Task) checkGroup(g planner.Group) error {
 	if digest, err := groupDigest(g); err != nil || digest == t.Digest {
 		return err
@@ -191,6 +204,8 @@ func (t Task) checkGroup(g planner.Group) error {
 	return t.mismatchError()
 }
 
+// mismatchError returns the error for a task whose file group is missing from, or different in, this process's own
+// plan.
 func (t Task) mismatchError() error {
 	return fmt.Errorf("%s does not match the plan reproduced from %s; plan the table again: %w", t.Group, t.Metadata, outcome.ErrSkipped)
 }

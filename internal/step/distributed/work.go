@@ -19,12 +19,15 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Work rewrites the groups of tasks, up to o.Compact.Parallel at a time. All tasks must belong to one plan. Work
-// does not acquire the claim or commit, so it can safely run anywhere, be killed, or run twice. Outputs
-// that are never published become orphan files. It reads the tasks' file lists, and no manifests.
+// Work is the worker's part of a distributed compaction: it rewrites the file group of each task, up to
+// o.Compact.Parallel at a time. All tasks must belong to one plan, and current is the table as the catalog has it now.
+// Work reads the tasks' file lists, and no manifests.
 //
-// done is called once per task, never concurrently. A task's failure is reported in its result. Work
-// returns the first error from done, or an error if ctx has ended.
+// Work does not acquire the claim or commit, so it can safely run anywhere, be killed, or run twice. Outputs that are
+// never published become orphan files.
+//
+// done is called once per task, never concurrently. A task's failure is reported in its result. Work returns the first
+// error from done, or an error if ctx has ended.
 func Work(ctx context.Context, o Options, current *table.Table, tasks []Task, done func(TaskResult) error) error {
 	if len(tasks) == 0 {
 		return nil
@@ -61,11 +64,12 @@ func Work(ctx context.Context, o Options, current *table.Table, tasks []Task, do
 // worker rewrites the tasks of one plan.
 type worker struct {
 	rewriter         compact.Rewriter
-	current, planned *table.Table
-	tasks            int
+	current, planned *table.Table // the table as the catalog has it now, and as it was planned
+	tasks            int          // number of tasks, so that each rewrite leaves memory for the others
 }
 
-// runTask rewrites the group of out.Task, lists the outputs in a manifest, and completes out.
+// runTask rewrites the file group of out.Task. On success, it fills in the other fields of out. On failure, it returns
+// the error and leaves out unchanged.
 func (w worker) runTask(ctx context.Context, out *TaskResult) (err error) {
 	defer parallel.Recover(&err)
 	planned := w.planned
@@ -89,6 +93,7 @@ func (w worker) runTask(ctx context.Context, out *TaskResult) (err error) {
 		return res.Err
 	}
 
+	// List the outputs in manifests that belong to no snapshot. The result then only has to name those manifests.
 	list, err := manifest.NewDetachedWriter(ctx, g.OutputTable(planned), files)
 	if err != nil {
 		return fmt.Errorf("write output manifest: %w", err)

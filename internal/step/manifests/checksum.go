@@ -11,15 +11,16 @@ import (
 	"compactor/internal/iceberg/partition"
 )
 
-// entryChecksum is an order-independent checksum of manifest entries: the sum of their hashes modulo 2^128.
+// entryChecksum is a checksum of a set of manifest entries, which shows that a merge has neither lost nor changed an
+// entry. It is the sum of the entries' hashes modulo 2^128, so their order does not matter.
 type entryChecksum struct {
 	hi, lo uint64
-	n      int64
+	n      int64 // number of entries
 }
 
-// add hashes every field of an entry except its status, which a rewrite changes from added to existing,
-// and the deprecated distinct counts. Partition values are hashed independently of their encoding,
-// because type promotion may have changed it.
+// add includes one entry in the checksum. It hashes every field except the status, which a rewrite changes from added
+// to existing, and the deprecated distinct counts. Partition values are hashed independently of their encoding, because
+// type promotion may have changed it.
 func (c *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 	f := e.DataFile()
 	b := make([]byte, 0, 512)
@@ -40,6 +41,7 @@ func (c *entryChecksum) add(specs manifest.Specs, e iceberg.ManifestEntry) {
 	c.merge(entryChecksum{hi: sum.Hi, lo: sum.Lo, n: 1})
 }
 
+// merge includes all entries of o in c.
 func (c *entryChecksum) merge(o entryChecksum) {
 	lo, carry := bits.Add64(c.lo, o.lo, 0)
 	hi, _ := bits.Add64(c.hi, o.hi, carry)
@@ -48,7 +50,8 @@ func (c *entryChecksum) merge(o entryChecksum) {
 	c.n += o.n
 }
 
-// appendNumbers encodes a list with its length, so that adjacent lists cannot be confused.
+// appendNumbers appends a list of numbers to b, the input of a hash. The length comes first, so that [1], [2, 3] and
+// [1, 2], [3] hash differently.
 func appendNumbers[T int | int64](b []byte, list ...T) []byte {
 	b = binary.AppendVarint(b, int64(len(list)))
 	for _, n := range list {
@@ -57,7 +60,8 @@ func appendNumbers[T int | int64](b []byte, list ...T) []byte {
 	return b
 }
 
-// appendStrings is like appendNumbers for strings.
+// appendStrings appends a list of strings to b, the input of a hash. The list and each string start with their length,
+// so that adjacent values cannot be confused.
 func appendStrings(b []byte, list ...string) []byte {
 	b = binary.AppendVarint(b, int64(len(list)))
 	for _, s := range list {
@@ -66,6 +70,7 @@ func appendStrings(b []byte, list ...string) []byte {
 	return b
 }
 
+// noneOrOne returns an optional value as a list: empty for nil, and otherwise with *p as its only element.
 func noneOrOne[T any](p *T) []T {
 	if p == nil {
 		return nil

@@ -19,19 +19,24 @@ import (
 // DefaultTargetSize is Iceberg's default target manifest size, in bytes.
 const DefaultTargetSize = 8 << 20
 
-// Options configures Run. maintenance.ManifestsOptions describes the fields.
+// Options configures Run. maintenance.ManifestsOptions describes TargetSize and Where.
 type Options struct {
 	TargetSize int64
-	Memory     int64
+	Memory     int64 // budget in bytes; 0 means 1 GiB
 	Where      string
 	DryRun     bool
 
-	SmallFileBytes int64          // see manifest.Writer.Separate
-	Cold           *snapshot.Cold // not checked again unless they are merged; may be nil
+	// SmallFileBytes is the size below which a data file is small. If few entries are for small files, they go into a
+	// manifest of their own, which keeps the next compaction from copying the others. See manifest.Writer.Separate.
+	SmallFileBytes int64
+	// Cold lists manifests that an earlier run has checked for errors. Run checks them again only if it merges them. It
+	// may be nil.
+	Cold *snapshot.Cold
 }
 
-// Run merges the manifests of the branch that tbl presents. tbl may have been loaded without the claim:
-// it only determines whether there is work.
+// Run merges the small manifests of tbl's current snapshot, and rewrites the malformed ones. tbl may be a view of
+// another branch than main. It may have been loaded without the claim, because it only determines whether there is
+// work: Run reloads the table and plans again under the claim.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.TargetSize = cmp.Or(o.TargetSize, DefaultTargetSize)
 	o.Memory = cmp.Or(o.Memory, 1<<30)
@@ -49,7 +54,10 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return rep, err
 }
 
+// run plans the merge, checks that the table is intact and may be changed, and commits the merge in rounds. It sets the
+// step's status in committer.
 func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) error {
+	// Plan without the claim, so that a table without work never delays its writers.
 	planned, err := newPlan(ctx, tbl, o, nil)
 	if err != nil {
 		return err
@@ -69,7 +77,7 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o O
 		return committer.Conclude(outcome.Planned, result.MergePlanned)
 	}
 
-	// Plan again under the claim, and commit that plan.
+	// Each round plans again under the claim, and commits that plan. Without MaxHold, one round does all the work.
 	w := &rounds{committer: committer, opts: o, budget: math.Inf(1)}
 	if maxHold := committer.Config().MaxHold; maxHold > 0 {
 		w.budget = assumedMergeCostPerSecond * maxHold.Seconds()

@@ -25,20 +25,23 @@ type group struct {
 	content   iceberg.ManifestContent
 }
 
-// A manifest is small if it is below smallManifestRatio of the target size. A merge must eliminate at
-// least minManifestsSaved manifests. Otherwise every compaction, which leaves two, would trigger one.
+// A manifest is small if it is below smallManifestRatio of the target size. A merge must reduce the number of manifests
+// by at least minManifestsSaved. A compaction leaves two manifests, so with a lower limit, every compaction would
+// trigger a merge.
 const (
 	smallManifestRatio = 0.75
 	minManifestsSaved  = 2
 )
 
-// plan is the manifests to merge.
+// plan says which manifests of one snapshot are to be merged, and holds the counts for the report.
 type plan struct {
 	groups    []group
-	emptyCode result.Code // why there may be no groups
+	emptyCode result.Code // the reason to report if groups is empty
 
+	// total counts the snapshot's manifests, and matching those that the filter selects, if there is one. unwritable
+	// counts those that need rewriting, but are encrypted or have a partition spec that compactor cannot write.
 	total, matching, unwritable int
-	where                       string
+	where                       string // the filter that was applied, or ""
 	// malformed has the defect of each malformed manifest, by path. These are rewritten regardless of size.
 	malformed map[string]string
 }
@@ -51,7 +54,8 @@ func (p plan) inputs() (manifests []iceberg.ManifestFile) {
 	return manifests
 }
 
-// addTo sets the counts of a result to those that the plan predicts.
+// addTo replaces step.Manifests with the counts that the plan predicts. If there are malformed manifests, it also sets
+// step.Detail to the defect of one of them.
 func (p plan) addTo(step *result.Step) {
 	rep := &result.Manifests{Before: p.total, Where: p.where, Matching: p.matching, Unwritable: p.unwritable, Malformed: len(p.malformed)}
 	for _, g := range p.groups {
@@ -67,9 +71,12 @@ func (p plan) addTo(step *result.Step) {
 	}
 }
 
-// newPlan groups the small and malformed manifests of the current snapshot. It opens a manifest
-// only to validate or filter it. Repeated runs converge, because a rewrite leaves at most one manifest
-// per group below the target size. If only is not nil, its paths replace the filter in o.
+// newPlan selects the small and the malformed manifests of tbl's current snapshot, and groups them for merging. It
+// opens a manifest only to validate or filter it. If only is not nil, newPlan considers just the manifests with those
+// paths, and ignores o.Where.
+//
+// Repeated runs converge, because a merge fills its outputs to the target size. Per group, only the last output stays
+// small, and possibly a separate manifest for small data files.
 func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]bool) (plan, error) {
 	snap := tbl.CurrentSnapshot()
 	if snap == nil {
@@ -102,6 +109,7 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 	}
 	p.malformed = malformed
 
+	// Collect the candidates. A malformed manifest is a candidate whatever its size.
 	var small []iceberg.ManifestFile
 	specs := manifest.NewSpecs(tbl.Metadata())
 	for _, m := range manifests {
@@ -118,8 +126,18 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 	return p, nil
 }
 
-// groupManifests groups manifests by partition spec and content type, and leaves out those that are too large
-// for the rest. If merging a group would not eliminate enough manifests, only its malformed manifests are rewritten.
+// groupManifests decides which of the candidates in small are merged, and returns one group per partition spec and
+// content type. malformed has the candidates that must be rewritten in any case, by path. target is the desired size in
+// bytes.
+//
+// Two rules avoid merges that cost more than they gain. A manifest with more than twice as many entries as all smaller
+// ones together is held back, as in the tiers of data files. And if merging the rest would eliminate fewer than
+// minManifestsSaved manifests, only the malformed ones are rewritten.
+//
+// For example, take a target of 8 MiB, one manifest of 4 MiB with 40,000 entries, and ten of 8 KiB with 5 entries each.
+// Their tier sizes are 40,001 and ten times 6. The large manifest is held back, because 40,001 exceeds 2 × 60. The
+// other ten become one manifest, which eliminates nine. If there were only two of them, a merge would eliminate just
+// one, so there would be no group.
 func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, target int64) []group {
 	type kind struct {
 		spec    int
@@ -154,11 +172,14 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 	return groups
 }
 
-// tierSize measures a manifest in entries, because its length includes a header and removed files. The
-// header counts as one.
+// tierSize returns the size by which manifests are compared when they are divided into tiers: the number of live
+// entries, plus one for the header. The length in bytes would mislead, because it includes the header and the entries
+// of removed files.
 func tierSize(m iceberg.ManifestFile) int64 { return 1 + int64(max(0, manifest.CountEntries(m))) }
 
-// newGroup returns a group and estimates its number of output manifests from the live entries.
+// newGroup returns the group that merges the given manifests. It sets Expected, the estimated number of output
+// manifests of target bytes each. The estimate counts only the share of each input that its live entries take up,
+// because a merge drops the entries of removed files.
 func newGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.ManifestFile, target int64) group {
 	g := group{result.ManifestGroup{SpecID: spec, Content: content.String(), Manifests: manifest.Paths(manifests)}, manifests, content}
 
@@ -181,10 +202,15 @@ func newGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.Man
 	return g
 }
 
-// take returns the leading part of the plan that costs about budget, and the paths of the other manifests.
+// take selects the work of one round. It returns a plan with the first manifests of p whose mergeCost adds up to about
+// budget, and the paths of the manifests that are left for later rounds.
 //
-// The manifests that earlier rounds created come last. Otherwise, each round could spend its budget on
-// copying the output of the round before it.
+// created has the paths of the manifests that earlier rounds wrote. Those come last in their group. Otherwise, each
+// round could spend its budget on copying the output of the round before it.
+//
+// For example, a manifest of 100 KiB with 1,000 entries costs 8,192 + 102,400 + 100,000 = 210,592. With a MaxHold of 15
+// seconds, the first budget is 30 MiB, which pays for 149.4 such manifests. Of a group of 400, the round takes 150 and
+// leaves 250. Of a group of 151, it takes all, because no later round would merge a single manifest.
 func (p plan) take(budget float64, created map[string]int64) (plan, map[string]bool) {
 	var groups []group
 	rest := make(map[string]bool)
@@ -200,6 +226,7 @@ func (p plan) take(budget float64, created map[string]int64) (plan, map[string]b
 		g.manifests = slices.Concat(original, ours)
 		g.Manifests = manifest.Paths(g.manifests)
 
+		// Take manifests until the budget is spent. Once a group is started, take at least minRoundManifests of it.
 		n := 0
 		for n < len(g.manifests) && (budget > 0 || (n > 0 && n < minRoundManifests)) {
 			budget -= mergeCost(g.manifests[n])
@@ -222,8 +249,9 @@ func (p plan) take(budget float64, created map[string]int64) (plan, map[string]b
 	return p, rest
 }
 
-// mergeCost estimates the work of merging a manifest, in bytes. Requests and entries take time
-// however well they compress.
+// mergeCost estimates the work of merging a manifest, for dividing a merge into rounds. The unit is bytes: the
+// manifest's length, plus a fixed amount for the request and for each live entry, which take time however well the
+// entries compress.
 func mergeCost(m iceberg.ManifestFile) float64 {
 	const perManifest, perEntry = 8 << 10, 100
 	return perManifest + float64(m.Length()) + perEntry*(float64(m.AddedDataFiles())+float64(m.ExistingDataFiles()))

@@ -18,17 +18,18 @@ import (
 	"compactor/internal/tablename"
 )
 
-// rewrite merges the manifests of one snapshot.
+// rewrite is the merge of one round. It writes the new manifests, verifies them against the input manifests, and builds
+// the commit that replaces the inputs.
 type rewrite struct {
 	opts          Options
 	meta          table.Metadata
 	specs         manifest.Specs
 	reader        manifest.Reader
-	snapshot      *manifest.Commit
+	snapshot      *manifest.Commit  // only creates the writers of the new manifests; stage begins its own commit
 	replaced      map[string]bool   // paths of the input manifests
 	firstRowIDs   map[string]*int64 // of the input manifests, by path
-	written       []manifest.File
-	inputChecksum entryChecksum // covers their live entries
+	written       []manifest.File   // the new manifests
+	inputChecksum entryChecksum     // of the live entries of the input manifests
 }
 
 func newRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o Options) (*rewrite, error) {
@@ -44,7 +45,7 @@ func newRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o O
 	}, err
 }
 
-// run merges each group, as many entries at a time as fit in memory.
+// run writes the new manifests for every group of p, and records them in r.written. It commits nothing.
 func (r *rewrite) run(ctx context.Context, p plan) error {
 	for _, g := range p.groups {
 		out, err := r.snapshot.Writer(g.SpecID, g.content, r.opts.TargetSize)
@@ -62,7 +63,12 @@ func (r *rewrite) run(ctx context.Context, p plan) error {
 	return nil
 }
 
-// merge copies the live entries of a group, clustered by partition.
+// merge copies the live entries of g's manifests to out. It sorts as many entries at a time by partition as fit in
+// memory, so that each new manifest covers few partitions and queries can skip the others.
+//
+// For example, with 1 GiB of memory, 256 MiB of entries are sorted at a time. A manifest of 100 KiB with 1,000 entries
+// is estimated at 1,400 KiB, so a group of 400 such manifests is read, sorted and written in batches of 187, 187 and
+// 26.
 func (r *rewrite) merge(ctx context.Context, g group, out *manifest.Writer) error {
 	// The rest of the memory is for open manifests and for garbage.
 	sorter := &entrySorter{spec: r.meta.PartitionSpecByID(g.SpecID), out: out, limit: r.opts.Memory / 4}
@@ -80,14 +86,15 @@ func (r *rewrite) merge(ctx context.Context, g group, out *manifest.Writer) erro
 	return nil
 }
 
-// decodedBytes estimates the memory of a manifest's entries. An error affects only the clustering.
+// decodedBytes estimates the memory that a manifest's live entries need once they are decoded. merge uses it to decide
+// how many manifests to read at a time. A wrong estimate only makes the output less well ordered by partition.
 func decodedBytes(m iceberg.ManifestFile) int64 {
 	const perEntry, compressionRatio = 1 << 10, 4
 	return compressionRatio*m.Length() + perEntry*(int64(m.AddedDataFiles())+int64(m.ExistingDataFiles()))
 }
 
-// read adds the live entries of manifests to sorter and records them as input. Deleted entries are
-// dropped, because they only describe what an older snapshot removed.
+// read adds the live entries of manifests to sorter, and records the manifests as inputs that the commit replaces.
+// Entries with the status DELETED are dropped, because they only describe what an older snapshot removed.
 func (r *rewrite) read(ctx context.Context, manifests []iceberg.ManifestFile, sorter *entrySorter) error {
 	checksums := make([]entryChecksum, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) error {
@@ -114,8 +121,10 @@ func (r *rewrite) read(ctx context.Context, manifests []iceberg.ManifestFile, so
 	return nil
 }
 
-// checkInputs checks that every input manifest is still in the current snapshot. The format version must be
-// unchanged too, because an upgrade assigns row IDs to the files in existing manifests.
+// checkInputs checks that the merge can still be committed to tbl, a newer version of the table. It returns
+// commit.ErrInvalidated if an input manifest is no longer in the current snapshot, because the new manifests would undo
+// the other writer's change. It also does so if the format version or an input's first row ID has changed, because an
+// upgrade assigns row IDs to the files in existing manifests.
 func (r *rewrite) checkInputs(tbl *table.Table) error {
 	if version := tbl.Metadata().Version(); version != r.meta.Version() {
 		return commit.Invalidatedf("the table was upgraded to format version %d", version)
@@ -154,6 +163,8 @@ func (r *rewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Fi
 		return table.TableCommit{}, err
 	}
 
+	// Keep every manifest that was not merged, including those that other writers have added since. Each input must be
+	// listed exactly once, or replacing the inputs would change the table's files.
 	manifests := snapshot.Adopt(r.written)
 	for _, m := range listed {
 		if !r.replaced[m.FilePath()] {
@@ -172,7 +183,8 @@ func (r *rewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Fi
 	return snapshot.Stage(ctx, now, manifests, summary)
 }
 
-// verify reads the new manifests back and returns ErrIntegrity if their entries differ from the input.
+// verify reads the new manifests back, and returns ErrIntegrity if their entries differ from the live entries of the
+// inputs. It runs before the commit, because a lost entry would remove a file from the table.
 func (r *rewrite) verify(ctx context.Context, tbl *table.Table) error {
 	manifests := make([]iceberg.ManifestFile, len(r.written))
 	checksums := make([]entryChecksum, len(r.written))

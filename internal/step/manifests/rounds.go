@@ -12,31 +12,41 @@ import (
 )
 
 const (
-	// assumedMergeCostPerSecond sizes the first round. It amounts to about 10,000 entries.
+	// assumedMergeCostPerSecond is the speed, in units of mergeCost, that is assumed for sizing the first round. It
+	// amounts to about 10,000 entries per second. Later rounds use the measured speed.
 	assumedMergeCostPerSecond = 2 << 20
-	// minRoundCost keeps a very short MaxHold from causing a commit for every few manifests.
+	// minRoundCost is the smallest budget of a round, in units of mergeCost. It keeps a very short MaxHold from causing
+	// a commit for every few manifests.
 	minRoundCost = 1 << 20
-	// minRoundManifests ensures progress: a round leaves at most one small manifest per group.
+	// minRoundManifests is how many manifests of a group a round merges at least, even if they exceed its budget. A
+	// round's output includes a small manifest that must be merged again, so fewer inputs might make no progress.
 	minRoundManifests = 4
-	// A round aims at holdShare of MaxHold, and does at most maxRoundGrowth times the work of the last.
+	// A round is sized to take holdShare of MaxHold, and gets at most maxRoundGrowth times the budget of the previous
+	// round.
 	holdShare      = 0.8
 	maxRoundGrowth = 4
 )
 
-// rounds is the commit.Work that merges manifests in rounds of about MaxHold each.
+// rounds is the commit.Work of the step. It divides the merge into rounds that each take about MaxHold, the time for
+// which compactor may keep other writers waiting for the claim.
 type rounds struct {
 	committer *commit.Committer
 	opts      Options
 
 	budget float64 // total mergeCost of the next round
-	// pending holds the paths that the next round may merge, and is nil before the first commit. Later
-	// rounds ignore what other writers have added since, so that the step ends.
+	// pending holds the paths of the manifests that the next round may merge, and is nil before the first commit. Later
+	// rounds ignore the manifests that other writers have added since, so that the step ends.
 	pending map[string]bool
-	created map[string]int64 // entry counts of the step's manifests that are still in the table, by path
+	// created has the manifests that earlier rounds wrote and that no later round has merged. It maps each path to the
+	// number of entries.
+	created map[string]int64
 }
 
+// Pending reports whether the previous round has left manifests to merge.
 func (rs *rounds) Pending(context.Context) (bool, error) { return len(rs.pending) > 0, nil }
 
+// Prepare plans on the round's version of the table, merges as many manifests as the budget allows, and verifies the
+// result. It returns nil if nothing is left to merge.
 func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	planned, err := newPlan(ctx, r.Table, rs.opts, rs.pending)
 	if err != nil {
@@ -66,7 +76,7 @@ func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared
 	return &mergeCommit{rounds: rs, round: r, plan: planned, rest: rest, merged: merged}, merged.verify(ctx, r.Table)
 }
 
-// mergeCommit is the commit.Prepared of one round.
+// mergeCommit is the commit.Prepared of one round: manifests that are merged and verified, but not yet committed.
 type mergeCommit struct {
 	rounds *rounds
 	round  *commit.Round
@@ -84,11 +94,12 @@ func (c *mergeCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableC
 	return staged, c.round.NewSnapshot(), err
 }
 
+// Committed adds the round to the report, and sets the remaining manifests and the budget for the next round.
 func (c *mergeCommit) Committed(snapshotID int64) {
 	w := c.rounds
 	c.round.Result.SnapshotID = &snapshotID
 
-	// Add the round to the report, and leave the rest to the next round.
+	// Until the first commit, the report holds the estimates of the plan.
 	counts := w.committer.Result.Manifests
 	if w.created == nil { // Replace the estimates.
 		w.created = make(map[string]int64)
@@ -109,6 +120,7 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 		}
 	}
 
+	// If another round follows, it may merge this round's outputs again, because the last of them is usually small.
 	for _, m := range c.merged.written {
 		w.created[m.Path] = int64(m.ExistingFiles)
 		if len(c.rest) > 0 {
@@ -119,10 +131,13 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 	counts.After = c.plan.total - len(c.merged.replaced) + len(c.merged.written)
 	w.pending = c.rest
 
+	// Scale the budget by the measured speed. With a MaxHold of 15s, a round should take 12s. If this one took 6s, the
+	// budget doubles. If it took 1s, the budget grows only fourfold.
 	if maxHold := w.committer.Config().MaxHold; maxHold > 0 {
 		w.budget = max(w.budget, minRoundCost) * min(maxRoundGrowth, holdShare*maxHold.Seconds()/c.round.Elapsed().Seconds())
 	}
 }
 
-// Unused returns all files of earlier requests, because each writes its own manifest list.
+// Unused returns all files that earlier commit attempts wrote, so that they are deleted. Each attempt writes its own
+// manifest list, so the committed snapshot references none of them.
 func (*mergeCommit) Unused(superseded []string) []string { return superseded }

@@ -12,7 +12,8 @@ import (
 	"compactor/internal/scalar"
 )
 
-// entrySorter writes entries in batches that are sorted by partition, sequence number and path.
+// entrySorter buffers manifest entries up to a memory limit, and then writes them to out, sorted by partition, sequence
+// number and path. Each such batch is sorted on its own; batches are not merged with each other.
 type entrySorter struct {
 	spec  *iceberg.PartitionSpec
 	limit int64 // memory of a batch, in bytes
@@ -20,12 +21,12 @@ type entrySorter struct {
 	mu    sync.Mutex
 	out   *manifest.Writer
 	batch []sortableEntry
-	bytes int64
+	bytes int64 // estimated memory of batch
 }
 
 type sortableEntry struct {
 	entry     iceberg.ManifestEntry
-	partition []any // normalized values
+	partition []any // the entry's partition values in the order of the spec, normalized for scalar.Compare
 }
 
 // add adds an entry and writes the batch if it is full. It is safe for concurrent use.
@@ -47,6 +48,8 @@ func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
 	return s.flush(ctx)
 }
 
+// flush sorts and writes the buffered entries, and empties the buffer. The caller must hold s.mu, or know that no call
+// of add is running.
 func (s *entrySorter) flush(ctx context.Context) error {
 	batch := s.batch
 	s.batch = nil

@@ -12,17 +12,19 @@ import (
 	"compactor/internal/iceberg/deletefile"
 )
 
-// correction holds the true values of an entry's wrong fields.
+// correction holds the true values for the fields of a manifest entry that the check found to be wrong. A nil or zero
+// field means that the entry's own value stays.
 type correction struct {
-	size, count *int64
-	metrics     map[int]check.ColumnMetrics
-	partition   map[int]any
-	sequence    int64 // 0 if it is correct
-	dropOffsets bool  // readers then split the file by size
-	newRowIDs   bool
+	size, count *int64                      // file size in bytes, and record count
+	metrics     map[int]check.ColumnMetrics // by field ID
+	partition   map[int]any                 // by field ID
+	sequence    int64                       // data sequence number
+	dropOffsets bool                        // remove the split offsets; readers then split the file by size
+	newRowIDs   bool                        // clear the first row ID, so that the commit assigns a new range
 }
 
-// add takes the true values from a finding, and reports whether it has any.
+// add copies the true values from f into c. It returns false if f is not a kind of problem that correcting the entry
+// fixes.
 func (c *correction) add(f check.Finding) bool {
 	switch f.Kind {
 	case check.WrongSize:
@@ -50,9 +52,11 @@ func (c *correction) add(f check.Finding) bool {
 	return true
 }
 
+// apply returns a view of df that has the corrected values. It does not modify df.
 func (c *correction) apply(df iceberg.DataFile) iceberg.DataFile { return correctedFile{df, *c} }
 
-// correctedFile replaces only the metrics that the entry has, which honors the writer's metrics mode.
+// correctedFile is an iceberg.DataFile with a correction applied. It corrects only the column metrics that the entry
+// already has, and adds none, which honors the writer's metrics mode.
 type correctedFile struct {
 	iceberg.DataFile
 
@@ -87,7 +91,9 @@ func (f correctedFile) SplitOffsets() []int64 {
 	return f.DataFile.SplitOffsets()
 }
 
-// FirstRowID lets the commit assign a new range to a file whose rows extend into another file's range.
+// FirstRowID returns nil if the file needs new row IDs, which makes the commit assign a new range. That is the case if
+// its range overlaps another file's, or if its corrected row count exceeds the recorded count for which its range was
+// assigned.
 func (f correctedFile) FirstRowID() *int64 {
 	if f.actual.newRowIDs || f.Count() > f.DataFile.Count() {
 		return nil
@@ -115,6 +121,8 @@ func (f correctedFile) UpperBoundValues() map[int][]byte {
 	return f.bounds(f.DataFile.UpperBoundValues(), func(m check.ColumnMetrics, n int) []byte { return truncateUpper(m.Upper, n) })
 }
 
+// counts returns a copy of recorded, a per-column count by field ID, with the wrong values corrected. count picks the
+// true value from a column's metrics. Columns that recorded lacks are not added.
 func (f correctedFile) counts(recorded map[int]int64, count func(check.ColumnMetrics) int64) map[int]int64 {
 	out := maps.Clone(recorded)
 	for id, m := range f.actual.metrics {
@@ -125,9 +133,14 @@ func (f correctedFile) counts(recorded map[int]int64, count func(check.ColumnMet
 	return out
 }
 
-// minBoundBytes matches Iceberg's default metrics mode. No number or UUID is longer.
+// minBoundBytes is the length to which a corrected bound is truncated, unless the recorded bound was longer. It matches
+// Iceberg's default metrics mode, truncate(16). No number or UUID is longer, so only strings and binary values are
+// truncated.
 const minBoundBytes = 16
 
+// bounds returns a copy of recorded, the lower or upper bounds by field ID, with the wrong values corrected. bound
+// returns a column's true bound, truncated to about length bytes, or nil to remove the bound. Columns that recorded
+// lacks are not added.
 func (f correctedFile) bounds(recorded map[int][]byte, bound func(m check.ColumnMetrics, length int) []byte) map[int][]byte {
 	out := maps.Clone(recorded)
 	for id, m := range f.actual.metrics {
@@ -148,7 +161,8 @@ func (f correctedFile) bounds(recorded map[int][]byte, bound func(m check.Column
 	return out
 }
 
-// truncateLower returns a lower bound of at most n bytes for a string or binary value.
+// truncateLower returns a lower bound of at most n bytes for a string or binary value: its longest prefix that splits
+// no UTF-8 character.
 func truncateLower(value []byte, n int) []byte {
 	if len(value) <= n {
 		return value
@@ -159,8 +173,9 @@ func truncateLower(value []byte, n int) []byte {
 	return value[:n]
 }
 
-// truncateUpper returns an upper bound of about n bytes for a string or binary value, or nil. Valid
-// UTF-8 stays valid.
+// truncateUpper returns an upper bound of about n bytes for a string or binary value. It truncates a longer value and
+// increments the last character: with n = 4, "abcde" becomes "abce". Valid UTF-8 stays valid. It returns nil if no
+// character of the prefix can be incremented.
 func truncateUpper(value []byte, n int) []byte {
 	if len(value) <= n {
 		return value

@@ -15,8 +15,11 @@ import (
 	"compactor/internal/trash"
 )
 
-// DiscardCommits moves the named metadata files of failed commits to the trash for a week. The files that
-// only those commits reference become orphans. It commits nothing. Of o, only DryRun applies.
+// DiscardCommits moves metadata files that the operator has declared to be failed commits to the trash, for a week.
+// Until then, such files can stop maintenance, because they look like commits through another catalog. The files that
+// only those commits reference become orphans.
+//
+// names holds file names or full locations. DiscardCommits commits nothing, and ignores all options except DryRun.
 func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, names []string, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	paths, err := committer.Ownership.FindDiscardable(ctx, tbl, names)

@@ -24,35 +24,45 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// expiration is the second commit of a repair, which expires the broken history and deletes no files. It is planned
-// together with the first commit, because files that were put back are in danger until it has succeeded.
+// expiration is the second commit of a repair, which expires the broken snapshots and deletes no files.
+//
+// It is validated before the first commit is made. That matters if the first commit puts a compaction's inputs back:
+// the compaction's snapshot still records them as removed, so another engine's expiration could delete them until this
+// commit has succeeded.
 type expiration struct {
 	committer *commit.Committer
 	opts      Options
 
-	// isRequested means that the operator has asked for it, or that an earlier repair has left it unfinished.
+	// isRequested means that the operator has asked for the expiration, or that an earlier repair has left it
+	// unfinished.
 	isRequested bool
-	surveyed    check.Report
+	surveyed    check.Report // the missing and unreadable files of all snapshots; see survey
 }
 
 func newExpiration(committer *commit.Committer, o Options) *expiration {
 	return &expiration{committer: committer, opts: o, isRequested: o.Drops.ExpireBroken}
 }
 
-// adopt returns the findings without that of an unfinished repair, which the expiration then finishes.
+// adopt looks among findings for an earlier repair that made its first commit, but did not expire the broken snapshots.
+// If there is one, adopt marks the expiration as requested, so that this repair finishes the job. It returns the other
+// findings.
 func (e *expiration) adopt(findings []check.Finding) []check.Finding {
 	others := slices.DeleteFunc(slices.Clone(findings), func(f check.Finding) bool { return f.Kind == check.UnfinishedRepair })
 	e.isRequested = e.isRequested || len(others) < len(findings)
 	return others
 }
 
-// follows reports whether the expiration follows a first commit. While the branch is broken, its history may be
-// the only way back.
+// follows reports whether the broken snapshots are to be expired after the repair's first commit, which first
+// describes. The expiration must have been requested, and first must leave no errors or unchecked files. While the
+// branch is still broken, its history may be the only way to recover.
 func (e *expiration) follows(first *result.Repair) bool {
 	return e.isRequested && remainingError(first) == nil
 }
 
-// findObstacle returns the reason why first must not be committed to tbl, or "". It reads nothing.
+// findObstacle checks, before a repair's first commit, that the expiration can follow it. first describes that commit.
+// The result is the reason why first must not be committed to tbl, or "" if it may be. The reason is either that the
+// requested expiration would be rejected, or that first puts files back and no expiration would follow. It reads no
+// files.
 func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string {
 	switch {
 	case e.follows(first):
@@ -66,7 +76,9 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 	return ""
 }
 
-// describeRefusal explains why the expiration cannot follow first, and what ends the refusal.
+// describeRefusal returns the message for an operator whose repair cannot proceed, because expiring the broken
+// snapshots would fail with err. first describes the repair's first commit. Where possible, the message says how to
+// proceed.
 func describeRefusal(err error, first *result.Repair) string {
 	cause := outcome.Message(err)
 	if outcome.LimitationOf(err) == outcome.LimitationGCDisabled {
@@ -82,13 +94,16 @@ func describeRefusal(err error, first *result.Repair) string {
 	}
 }
 
-// plan returns the snapshots to expire once first is committed to tbl, or the reason why they cannot expire.
+// plan returns the broken snapshots to expire, and notes for the report. It assumes that the repair's first commit,
+// which first describes, is applied to tbl; pass an empty report if tbl already has that commit. An error says why the
+// snapshots cannot expire. It reads no files.
 func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Snapshot, notes []string, _ error) {
 	meta, err := simulate(tbl, first)
 	if err != nil {
 		return nil, nil, err
 	}
 
+	// Collect what is broken. Another branch that is broken keeps its history, which its own repair may need.
 	damage := check.Damage{Unreadable: slices.Clone(e.surveyed.Unreadable), BehindGap: e.surveyed.BehindGap}
 	for _, ref := range e.surveyed.Refs {
 		isLost := func(f check.Finding) bool { return !f.IsRestorable() && slices.Contains(f.Refs, ref.Name) }
@@ -113,7 +128,8 @@ func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Sna
 		return nil, nil, err
 	}
 
-	// A streaming writer that has committed since the rewrite needs only snapshots that may stay.
+	// Expire all broken snapshots if that is allowed. Otherwise expire only those that must go: a streaming writer that
+	// has committed since the rewrite needs only snapshots that may stay.
 	if expire.Validate(meta, e.options(broken.All)) == nil {
 		return broken.All, notes, nil
 	}
@@ -123,7 +139,9 @@ func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Sna
 	return broken.Required, append(notes, "the snapshots between the rewrite and the repair lack the lost files, but stay for streaming writers"), err
 }
 
-// checkCopies returns an error if restoring files may make the unreadable snapshots readable.
+// checkCopies returns an error if an unreadable snapshot might be recovered instead of expired. That is the case if a
+// broken manifest or manifest list has an earlier version that the operator could restore, or if the search for such
+// versions failed. IgnoreVersions disables the check.
 func (e *expiration) checkCopies() error {
 	if e.opts.Drops.IgnoreVersions || len(e.surveyed.Unreadable) == 0 {
 		return nil
@@ -139,6 +157,7 @@ func (e *expiration) checkCopies() error {
 	return nil
 }
 
+// options returns the options with which package expire removes exactly these snapshots, and deletes no files.
 func (e *expiration) options(snapshots []table.Snapshot) expire.Options {
 	return expire.Options{
 		SnapshotIDs: history.IDs(snapshots), KeepFiles: true,
@@ -146,15 +165,17 @@ func (e *expiration) options(snapshots []table.Snapshot) expire.Options {
 	}
 }
 
-// record lets check find the unreadable snapshots if the process ends between the commits. Files that were put back
-// need no record, because their snapshot shows them.
+// record stores the IDs of the unreadable snapshots in the table's location, if they are to expire after the first
+// commit, which first describes. If the process ends between the two commits, the stored IDs let package check report
+// the unfinished repair. A repair that only puts files back needs no record, because its snapshot's summary shows that.
 func (e *expiration) record(ctx context.Context, tbl *table.Table, first *result.Repair) {
 	if e.follows(first) && len(e.surveyed.Unreadable) > 0 {
 		e.updateRecord(ctx, tbl, func(r records.Record) error { return r.Write(ctx, e.surveyed.Unreadable) })
 	}
 }
 
-// updateRecord only logs a failure. Without the record, check --all-snapshots still finds the snapshots.
+// updateRecord calls update with the stored record of an unfinished repair, to write or remove it. A failure is only
+// logged: without the record, check --all-snapshots still finds the unreadable snapshots.
 func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update func(records.Record) error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil {
@@ -165,12 +186,16 @@ func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update 
 	}
 }
 
-// run follows the first commit, which rep describes, and adds its result to rep. A dry run only adds the plan.
+// run expires the broken snapshots after the repair's first commit, which rep describes. It adds the expired snapshots
+// and its notes to rep. A dry run adds the snapshots that would expire, and commits nothing.
 func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
+	// pending is what the table does not contain yet: the first commit in a dry run, and otherwise nothing.
 	committer, pending := e.committer, rep
 	if !e.opts.DryRun {
 		pending = &result.Repair{}
 	}
+
+	// Plan again on the table as it is now, because the first commit and other writers have changed it.
 	if hasCommitted := len(committer.Result.Rounds) > 0; hasCommitted {
 		if e.surveyed, err = survey(ctx, committer, e.opts); err != nil {
 			return err
@@ -196,6 +221,7 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 		return committer.CheckWritable(ctx, tbl)
 	}
 
+	// Commit, and report the expiration's rounds as part of this step. The record is removed only after a success.
 	expired, err := expire.Run(ctx, committer.Config(), tbl, e.options(snapshots))
 	for _, round := range expired.Rounds {
 		round.Round = len(committer.Result.Rounds) + 1
@@ -211,8 +237,9 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 	return nil
 }
 
-// simulate returns the table's metadata as it is once first is committed to the branch that tbl presents. A new
-// snapshot has no files.
+// simulate returns the metadata that the table would have after the repair's first commit, which first describes, on
+// tbl's branch. It lets a repair plan the expiration, or check a rollback's target, before it commits anything. If that
+// commit adds a snapshot, the simulated snapshot has a random ID and no files.
 func simulate(tbl *table.Table, first *result.Repair) (table.Metadata, error) {
 	meta := branchview.Main(tbl).Metadata()
 	switch {

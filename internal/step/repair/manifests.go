@@ -9,11 +9,13 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
+// isMissingManifest reports whether f is about a missing manifest that a repair can leave out of its new snapshot.
 func isMissingManifest(f check.Finding) bool {
 	return f.Kind == check.Missing && f.FileType == check.Manifest && f.Repairable
 }
 
-// splitMissing separates the manifests that the check found missing. A plan leaves them out of its snapshot.
+// splitMissing divides manifests into those that exist and those that the check found missing. A plan leaves the
+// missing manifests out of its new snapshot.
 func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missing []iceberg.ManifestFile) {
 	paths := map[string]bool{}
 	for _, f := range p.findings {
@@ -29,7 +31,9 @@ func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missi
 	return present, missing
 }
 
-// dropManifests counts what is lost with the missing manifests. Only the manifest list still knows.
+// dropManifests sets p.dropped to the missing manifests whose live entries the repair gives up, and adds their rows to
+// the report's counts. The numbers come from the manifest list, which is the only remaining record of them. Nothing is
+// lost with a manifest that had no live entries, or whose entries are made up for by undoing a rewrite.
 func (p *plan) dropManifests() {
 	p.dropped = slices.DeleteFunc(slices.Clone(p.head.missing), func(m iceberg.ManifestFile) bool {
 		return manifest.HasNoLiveEntries(m) || (p.planner.opts.ExpireBroken && p.putBack.manifests[m.FilePath()])
@@ -55,7 +59,8 @@ func countDataFiles(manifests []iceberg.ManifestFile) (n int64) {
 	return n
 }
 
-// resolveManifest is plan.resolve for a missing manifest.
+// resolveManifest returns the text with which the report describes the fix of the missing manifest at path. applies is
+// false if the current snapshot no longer lists that manifest.
 func (p *plan) resolveManifest(path string) (action string, applies bool) {
 	hasPath := func(m iceberg.ManifestFile) bool { return m.FilePath() == path }
 	switch {

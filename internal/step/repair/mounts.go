@@ -9,7 +9,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// findEmptyDirs reports for the local directory of each missing file whether no file is visible in it.
+// findEmptyDirs lists the directory of each missing file on a local file system. The result maps the directory to true
+// if it is empty or cannot be listed, which suggests a volume that is not mounted rather than lost files.
 func findEmptyDirs(ctx context.Context, files *store.FS, findings []check.Finding) map[string]bool {
 	empty := map[string]bool{}
 	for _, f := range findings {
@@ -30,9 +31,12 @@ func hasFiles(ctx context.Context, files *store.FS, dir string) bool {
 	return false
 }
 
-// unmountedDir returns a directory of dropped files that may only be unavailable on this machine, or "".
-// Unlike a wrong bucket, an unmounted volume reports its files as not found. The table's own location is
-// exempt: if that is unavailable, the table does not load or too many files are missing.
+// unmountedDir returns a local directory from which the plan drops missing files, and in which no file at all is
+// visible, or "" if there is none. Such a directory may be on a volume that this machine has not mounted: unlike a
+// wrong bucket, an unmounted volume reports its files as not found.
+//
+// Directories in the table's own location are exempt. If that location is unavailable, the table does not load, or the
+// limit on missing files stops the repair.
 func (p *plan) unmountedDir() string {
 	for _, f := range p.fixed {
 		dir, _ := path.Split(f.File)

@@ -11,7 +11,8 @@ import (
 	"compactor/internal/result"
 )
 
-// removal is the reason why an entry is removed, in the words of the report.
+// removal says why a plan removes a manifest entry, or is empty (kept) if the entry stays. The value is the action that
+// the report shows.
 type removal string
 
 const (
@@ -23,7 +24,8 @@ const (
 	removedMerged    removal = "merge the deletion vectors"
 )
 
-// plan is the repair of one version of a table.
+// plan describes what a repair changes in one version of a table. The embedded result.Repair is the report for the
+// operator, and the other fields say what the commit has to write.
 type plan struct {
 	result.Repair
 
@@ -32,20 +34,23 @@ type plan struct {
 
 	planner  *planner
 	tbl      *table.Table
-	head     *snapshot
-	putBack  *putBack
-	added    []iceberg.ManifestEntry // the entries that are put back
+	head     *snapshot               // the current snapshot of tbl, whose entries carry the planned changes
+	putBack  *putBack                // how compactions whose outputs are missing can be undone
+	added    []iceberg.ManifestEntry // the inputs of those compactions that return to the table
 	dropped  []iceberg.ManifestFile  // the missing manifests whose live entries are lost
-	rewrite  map[int]bool            // indexes of manifests
+	rewrite  map[int]bool            // the manifests to rewrite, by index in head.manifests
 	merges   [][]*entry              // each holds the deletion vectors of one data file, oldest first
 	accepted []int64                 // the snapshots whose lost deletes are accepted
 	fixed    []check.Finding         // the findings behind Fixes
 
+	// The files that the previous commit attempt wrote, which may be reused, and those of this plan's attempt.
 	previous, current attempt
 }
 
-// decide fills in the plan. Each stage depends on the entries that the earlier stages kept.
+// decide fills in the plan from the findings: which entries are corrected, removed or put back, which findings that
+// fixes, and which operation the new snapshot has. It does no I/O.
 func (p *plan) decide() {
+	// Note on each entry what the check found, and collect its corrections.
 	for _, f := range p.planner.findings {
 		for _, e := range p.head.entriesOf(f) {
 			e.missing = e.missing || f.Kind == check.Missing
@@ -57,6 +62,9 @@ func (p *plan) decide() {
 		}
 	}
 
+	// Remove entries. Each stage sees only the entries that the earlier stages kept. Undoing compactions comes first,
+	// so that a missing output is replaced by its inputs rather than dropped with its rows. Duplicate delete files go
+	// before duplicate data files, because the equality deletes that stay decide which entry of a data file must stay.
 	p.putInputsBack()
 	p.dropManifests()
 	p.dropMissing()
@@ -66,6 +74,7 @@ func (p *plan) decide() {
 	}
 	p.forEachGroup(check.MultipleVectors, check.DataFile, p.mergeVectors)
 
+	// Report each finding as fixed or as remaining.
 	for _, f := range p.planner.findings {
 		switch action, applies := p.resolve(f); {
 		case !applies:
@@ -77,6 +86,8 @@ func (p *plan) decide() {
 		}
 	}
 
+	// Choose the operation by the effect on rows: deleted rows may return, rows disappear, or nothing changes. If no
+	// case applies, the repair needs no snapshot.
 	switch {
 	case p.DeletesDropped > 0:
 		p.Operation = string(table.OpOverwrite)
@@ -87,7 +98,8 @@ func (p *plan) decide() {
 	}
 }
 
-// remove removes an entry and counts the effect on query results.
+// remove plans the removal of e from the table. It adds the rows or delete records that are lost with e to the counts
+// in the report. If e is already removed, the first reason stands.
 func (p *plan) remove(e *entry, why removal) {
 	if e.removal != kept {
 		return
@@ -112,6 +124,8 @@ func (p *plan) remove(e *entry, why removal) {
 func isData(e *entry) bool     { return e.file.ContentType() == iceberg.EntryContentData }
 func isEquality(e *entry) bool { return e.file.ContentType() == iceberg.EntryContentEqDeletes }
 
+// dropMissing removes the entries of missing data files and of missing delete files, each only if the operator has
+// permitted it. Position deletes that apply to nothing but a dropped data file are removed with that file.
 func (p *plan) dropMissing() {
 	for _, e := range p.head.entries {
 		if e.missing && isData(e) && p.planner.opts.DropMissingFiles {
@@ -128,7 +142,9 @@ func (p *plan) dropMissing() {
 	}
 }
 
-// groupOf returns the kept entries that have the same identity as e, oldest first.
+// groupOf returns the entries that list the same file as e, oldest first. For a deletion vector, it returns the entries
+// of all vectors of the same data file. Entries that the plan removes are omitted, so more than one result means that a
+// repetition remains.
 func (p *plan) groupOf(e *entry) []*entry {
 	group := slices.DeleteFunc(slices.Clone(p.head.byIdentity[check.IdentityOf(e.file)]), func(e *entry) bool { return e.removal != kept })
 
@@ -139,7 +155,8 @@ func (p *plan) groupOf(e *entry) []*entry {
 	return group
 }
 
-// forEachGroup calls fix with the groups of the matching findings that still have several entries.
+// forEachGroup calls fix for each file that is still listed more than once, according to the findings of the given kind
+// and file type. fix gets the competing entries, oldest first, as groupOf returns them.
 func (p *plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(group []*entry)) {
 	for _, f := range p.planner.findings {
 		if f.Kind != kind || f.FileType != fileType {
@@ -153,10 +170,13 @@ func (p *plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(g
 	}
 }
 
-// dropDuplicates keeps the oldest entry, as if the file had been committed once. There are two
-// exceptions. Position deletes keep the newest entry, which applies to every entry of their data
-// files. And if the equality deletes of a repeated upsert stay, they delete the rows of all older
-// entries, so the upsert's own entry must stay too.
+// dropDuplicates removes all but one of the entries that list the same file. group has those entries, oldest first.
+// Normally the oldest entry stays, as if the file had been committed once. There are three exceptions:
+//
+//   - A position delete file keeps its newest entry, which applies to every entry of its data files.
+//   - A data file of a repeated upsert keeps the repeated entry, if the equality deletes of that commit stay. They
+//     delete the rows of all older entries, so keeping the oldest entry would lose the rows.
+//   - If the entries spell the file's path differently, all of them stay.
 func (p *plan) dropDuplicates(group []*entry) {
 	keep := group[0]
 	if slices.ContainsFunc(group, func(e *entry) bool { return e.file.FilePath() != keep.file.FilePath() }) {
@@ -188,6 +208,8 @@ func (p *plan) dropDuplicates(group []*entry) {
 	}
 }
 
+// mergeVectors plans to replace several deletion vectors of one data file, which are in group, with their union. It
+// does nothing if one of them is missing, corrupt or unchecked, because the union could then lack deletes.
 func (p *plan) mergeVectors(group []*entry) {
 	if slices.ContainsFunc(group, func(e *entry) bool { return e.unreadable }) {
 		return
@@ -198,8 +220,11 @@ func (p *plan) mergeVectors(group []*entry) {
 	}
 }
 
-// resolve returns what the plan does about a finding, or "". It plans the fixes that involve no
-// entries. applies is false if another writer has removed the problem since the check.
+// resolve returns the text with which the report describes the fix of f, or "" if the plan does not fix f. applies is
+// false if another writer has removed the problem since the check; the report then omits f.
+//
+// The changes to entries must already be planned. resolve itself plans the other fixes: accepting a lost delete,
+// removing statistics and rewriting a faulty manifest.
 func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 	switch {
 	case f.Kind == check.LostDelete && p.planner.opts.AcceptLostDeletes:
@@ -224,6 +249,8 @@ func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 	}
 }
 
+// resolveEntries returns the text with which the report describes the fix of f, a finding about manifest entries, or ""
+// if the plan does not fix f. applies is false if another writer has removed the problem since the check.
 func (p *plan) resolveEntries(f check.Finding) (action string, applies bool) {
 	entries := p.head.entriesOf(f)
 	removed := slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.removal == kept })
@@ -245,7 +272,8 @@ func (p *plan) resolveEntries(f check.Finding) (action string, applies bool) {
 	}
 }
 
-// removeStatistics returns the updates that detach statistics files from all snapshots of a table.
+// removeStatistics returns the updates that detach the statistics files with the given paths from every snapshot of
+// tbl. It returns none if tbl references none of the files.
 func removeStatistics(tbl *table.Table, paths ...string) (updates []table.Update) {
 	for file := range tbl.Metadata().Statistics() {
 		if slices.Contains(paths, file.StatisticsPath) {

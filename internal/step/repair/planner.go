@@ -13,7 +13,8 @@ import (
 	"compactor/internal/store"
 )
 
-// Drops permits the fixes that change query results or give up history.
+// Drops holds the operator's permissions for the fixes that change query results or give up history. The zero value
+// permits none of them.
 type Drops struct {
 	DropMissingFiles       bool // remove missing data files, which loses their rows
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
@@ -22,28 +23,29 @@ type Drops struct {
 	AcceptLostDeletes      bool // stop reporting the lost deletes, whose rows the operator has corrected
 	ExpireBroken           bool // expire the broken history, which also permits undoing the rewrites that wrote missing files
 	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
-	// MaxMissingRatio is the fraction of missing data files above which the repair stops instead of
-	// removing files. 0 means a tenth, or half if at most 10 files are missing.
+	// MaxMissingRatio is the largest fraction of the branch's data files that may be missing for the repair to still
+	// remove files. More missing files suggest a wrong endpoint rather than a loss. 0 means 0.1, or 0.5 if at most 10
+	// files are missing.
 	MaxMissingRatio float64
 }
 
-// planner plans the repair of one branch. It identifies files by path, so the branch may have moved
-// since the check. It is not safe for concurrent use.
+// planner turns the findings of one check into plans for repairing one branch. It identifies files by path, so it can
+// plan again after other writers have committed to the branch. It is not safe for concurrent use.
 type planner struct {
 	opts       Drops
 	expiration *expiration
 	findings   []check.Finding
-	suspects   map[fileID]bool // the files of findings
-	hasCopy    map[string]bool // by path
-	search     check.CopySearch
-	cannotUndo map[int64]bool // the rewrites whose inputs cannot be put back, by snapshot ID
-	emptyDirs  map[string]bool
-	scans      map[string]*manifestScan // by path; later plans read only new manifests
+	suspects   map[fileID]bool          // the files whose entries a plan may change, so scans must keep them
+	hasCopy    map[string]bool          // paths of the broken files that have a copy in a trash or an S3 version
+	search     check.CopySearch         // whether the search for such copies was complete
+	cannotUndo map[int64]bool           // the rewrites whose inputs cannot be put back, by snapshot ID
+	emptyDirs  map[string]bool          // result of findEmptyDirs
+	scans      map[string]*manifestScan // by manifest path, so that later plans read only new manifests
 
-	hasDuplicates bool // of data files
+	hasDuplicates bool // a data file is listed more than once
 }
 
-// newPlanner takes the report on the head of one branch.
+// newPlanner returns a planner for the findings in checked, which must be the report on the head of a single branch.
 func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Drops) *planner {
 	p := &planner{
 		opts: o, findings: checked.Findings, suspects: map[fileID]bool{}, hasCopy: map[string]bool{},
@@ -64,7 +66,8 @@ func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Dr
 	return p
 }
 
-// Plan plans a repair of tbl's current snapshot. The plan fixes nothing unless the expiration can follow. It only reads.
+// Plan plans a repair of tbl's current snapshot. It only reads. If the repair would be unsafe, the plan fixes nothing,
+// and its Obstacle says why. That includes a repair after which the broken snapshots are to expire, but could not.
 func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
 	plan, err := p.planFixes(ctx, tbl)
 	if err != nil {
@@ -76,6 +79,8 @@ func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
 	return plan, nil
 }
 
+// planFixes plans the fixes of tbl's current snapshot, without considering whether the broken snapshots can expire
+// afterward. If a safety check rejects the fixes, it returns a plan that fixes nothing and has an Obstacle.
 func (p *planner) planFixes(ctx context.Context, tbl *table.Table) (*plan, error) {
 	if obstacle := findObstacle(p.findings); obstacle != "" || !slices.ContainsFunc(p.findings, func(f check.Finding) bool { return f.Repairable }) {
 		return p.Unchanged(obstacle), nil
@@ -98,7 +103,8 @@ func (p *planner) planFixes(ctx context.Context, tbl *table.Table) (*plan, error
 	return plan, nil
 }
 
-// Unchanged returns a plan that fixes nothing.
+// Unchanged returns a plan that fixes nothing and reports every finding as remaining. obstacle tells the operator why
+// the repair does not proceed, and may be "".
 func (p *planner) Unchanged(obstacle string) *plan {
 	plan := &plan{Repair: p.newReport()}
 	plan.Obstacle = obstacle
@@ -108,6 +114,8 @@ func (p *planner) Unchanged(obstacle string) *plan {
 	return plan
 }
 
+// newReport returns a report without fixes or problems. It has a note if the search for copies of broken files was
+// incomplete.
 func (p *planner) newReport() result.Repair {
 	rep := result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}}
 	if p.search.Err != nil {
@@ -124,6 +132,8 @@ func (p *planner) advice(f check.Finding) string {
 	return f.Fix
 }
 
+// newProblem converts a finding for the report. action is the fix that was applied or, for a problem that remains, the
+// advice.
 func newProblem(f check.Finding, action string) result.Problem {
 	problem := result.Problem{
 		Kind: string(f.Kind), Severity: string(f.Severity), FileType: string(f.FileType), File: f.File, Message: f.Message,

@@ -25,6 +25,7 @@ import (
 // errLossy means that undoing a compaction cannot be shown to leave the table's rows unchanged.
 var errLossy = errors.New("the inputs cannot be put back")
 
+// lossyf returns an error with the formatted message that matches errLossy.
 func lossyf(format string, args ...any) error {
 	return outcome.Mark(errLossy, fmt.Errorf(format, args...))
 }
@@ -32,7 +33,8 @@ func lossyf(format string, args ...any) error {
 // entrySet holds live entries by file.
 type entrySet map[fileID]iceberg.ManifestEntry
 
-// without returns the entries that other lacks, or has with another sequence number.
+// without returns the set difference s minus other, as a new set. A file that other has with a different sequence
+// number counts as a different entry, and stays in the result.
 func (s entrySet) without(other entrySet) entrySet {
 	out := maps.Clone(s)
 	maps.DeleteFunc(out, func(id fileID, e iceberg.ManifestEntry) bool {
@@ -41,16 +43,26 @@ func (s entrySet) without(other entrySet) entrySet {
 	return out
 }
 
-// putBack undoes the rewrites that wrote missing files or manifests. Rows can move between the files of a
-// partition, so it replaces all of a compaction's outputs in that partition with its inputs.
+// putBack is the plan to recover missing files or manifests by undoing the rewrites, such as compactions, that wrote
+// them. A rewrite's inputs have the same rows as its outputs, and stay in storage until the snapshot before the rewrite
+// expires.
+//
+// A compaction moves rows between the files of a partition, so no input corresponds to just the missing file. The plan
+// therefore replaces all of the compaction's outputs in that partition with all of its inputs. compaction.planUndo has
+// an example.
 type putBack struct {
-	outputs   entrySet
-	inputs    entrySet        // with the deletes that applied to them and are no longer live
+	outputs   entrySet        // the entries to remove from the table
+	inputs    entrySet        // the entries to put back, including deletes that the inputs need
 	manifests map[string]bool // the missing manifests that inputs make up for, by path
 	notes     []string        // why other rewrites cannot be undone
 }
 
-// findPutBack only reads. It makes the outputs suspects, so that plans have their entries.
+// findPutBack works out which rewrites with missing outputs can be undone on tbl's current snapshot, and how. It writes
+// no files. A rewrite that cannot be undone is not an error: it gets a note in the result, and is recorded in
+// p.cannotUndo.
+//
+// It also adds the outputs to remove to p.suspects, so call it before readSnapshot, which keeps only the entries of
+// suspects.
 func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, error) {
 	p.cannotUndo = map[int64]bool{}
 	lost := map[int64][]string{}
@@ -82,6 +94,7 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 		}
 	}
 
+	// The cached scans lack the entries of a file that was not a suspect yet.
 	for id := range out.outputs {
 		if !p.suspects[id] {
 			p.suspects[id] = true
@@ -91,6 +104,9 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 	return out, nil
 }
 
+// add extends b with the undoing of c, which must be older than the rewrites that b already undoes. A file that c wrote
+// and a later rewrite consumed cancels out. For example, if c turned A into B, and the later rewrite turned B into C,
+// the combined plan removes C and puts back A.
 func (b *putBack) add(c *compaction) {
 	maps.Copy(b.outputs, c.outputs.without(b.inputs))
 	b.inputs = b.inputs.without(c.outputs)
@@ -100,36 +116,47 @@ func (b *putBack) add(c *compaction) {
 	}
 }
 
-// compaction is the part of a rewrite or a conversion that concerns the partitions of missing files.
+// compaction is the analysis of one snapshot that wrote missing files or manifests, and determines whether the snapshot
+// can be undone. The snapshot is a rewrite of data files, delete files or manifests, or a conversion of equality
+// deletes. Only the partitions of the missing files are undone.
 type compaction struct {
 	planner    *planner
 	tbl        *table.Table
 	snapshot   *table.Snapshot
-	spec       int32
-	partitions map[string]bool // by partitionKey
+	spec       int32           // ID of the partition spec of the missing files
+	partitions map[string]bool // the partitions of the missing files, by partitionKey
 	// lostManifests are the missing manifests that the snapshot wrote. They may concern any partition.
 	lostManifests []iceberg.ManifestFile
 	// lostDeletes means that one of the missing files is, or lists, a delete file.
 	lostDeletes bool
 
-	before, after, head entrySet // without the entries of missing manifests
-	inputs, outputs     entrySet
+	// The live entries of the snapshot's parent, of the snapshot, and of the branch's head once later rewrites are
+	// undone. They cover the affected partitions and all files of other specs, and lack the entries of missing
+	// manifests.
+	before, after, head entrySet
+	// The result of planUndo: the entries to put back, and the entries to remove.
+	inputs, outputs entrySet
 }
 
 func (c *compaction) partitionKey(df iceberg.DataFile) string {
 	return fmt.Sprint(df.SpecID(), "/", partition.KeyOf(c.tbl.Metadata(), df))
 }
 
+// coversPartition reports whether df is in a partition in which the rewrite is to be undone. If a manifest is missing,
+// that is true of every partition, because the manifest's files are unknown.
 func (c *compaction) coversPartition(df iceberg.DataFile) bool {
 	return len(c.lostManifests) > 0 || c.partitions[c.partitionKey(df)]
 }
 
-// read reads the snapshot, its parent, and the head of the branch as it is once the later rewrites are undone.
+// read finds the partitions of the missing files, and loads c.before, c.after and c.head for them. lost has the paths
+// of the missing files and manifests that the snapshot wrote. later undoes the newer rewrites, and is applied to
+// c.head. read returns errLossy if the snapshot's parent has expired.
 func (c *compaction) read(ctx context.Context, lost []string, later *putBack) error {
 	if c.snapshot.ParentSnapshotID == nil || c.tbl.SnapshotByID(*c.snapshot.ParentSnapshotID) == nil {
 		return lossyf("the snapshot before it has expired")
 	}
 
+	// Find out what is missing: manifests of the snapshot, or files that its manifests list.
 	_, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, c.snapshot)
 	if err != nil {
 		return err
@@ -167,7 +194,8 @@ func (c *compaction) read(ctx context.Context, lost []string, later *putBack) er
 	return nil
 }
 
-// readEntries omits the manifests that the plan leaves out of its snapshot, and those without live entries.
+// readEntries returns the live entries of s for which match is true. It does not read the manifests that the check
+// found missing, or those without live entries. It returns errLossy if s lists a matching file twice.
 func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match func(iceberg.DataFile) bool) (entrySet, error) {
 	reader, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, s)
 	if err != nil {
@@ -195,7 +223,8 @@ func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match f
 	return out, repeated
 }
 
-// lostEntries returns the sums of the counts of the lost manifests.
+// lostEntries returns how many added and existing files and rows the missing manifests had in total, according to the
+// manifest list. Only those four fields of the result are set. It returns errLossy if the list lacks the counts.
 func (c *compaction) lostEntries() (sum manifest.File, _ error) {
 	for _, m := range c.lostManifests {
 		f := manifest.NewFile(m)
@@ -210,8 +239,22 @@ func (c *compaction) lostEntries() (sum manifest.File, _ error) {
 	return sum, nil
 }
 
-// planUndo sets inputs and outputs, or returns errLossy.
+// planUndo decides how to undo the rewrite: it sets c.outputs to the entries to remove, and c.inputs to the entries to
+// put back. It returns errLossy if that exchange might change the table's rows. Call read first.
+//
+// For example, a compaction rewrote one partition, and its output Y is now missing. The numbers are sequence numbers:
+//
+//	c.before  A (1) and B (2) with 100 rows each, and D (3), which deletes 10 rows of A by position
+//	c.after   X (3) with 120 rows and Y (3) with 70 rows
+//	c.head    X, Y, an appended data file C (5) and an equality delete file E (6)
+//
+// The inputs A and B have 200 rows and the outputs X and Y have 190, so the compaction added no rows. Both outputs are
+// still live, and neither input is. E is newer than the inputs and the outputs, so it deletes the same rows from
+// either. The plan therefore removes X and Y, and puts back A and B. It also puts back D, without which the 10 deleted
+// rows would return. C and E stay. If E were a position delete file for X, its deletes would be lost with X, so
+// planUndo would return errLossy.
 func (c *compaction) planUndo(ctx context.Context) error {
+	// The inputs are what the snapshot removed, and the outputs are what it added.
 	c.inputs = c.before.without(c.after)
 	c.outputs = c.after.without(c.before)
 	lost, err := c.lostEntries()
@@ -224,6 +267,8 @@ func (c *compaction) planUndo(ctx context.Context) error {
 		return c.confirmInputs(ctx)
 	}
 
+	// Unless delete files are missing, only data files count as inputs and outputs. The deletes that the inputs need
+	// are added at the end.
 	for _, files := range []entrySet{c.inputs, c.outputs} {
 		maps.DeleteFunc(files, func(_ fileID, e iceberg.ManifestEntry) bool {
 			return !c.lostDeletes && e.DataFile().ContentType() != iceberg.EntryContentData
@@ -239,6 +284,10 @@ func (c *compaction) planUndo(ctx context.Context) error {
 		return c.checkDeleteRewrite(ctx)
 	}
 
+	// Check that the inputs have all rows of the outputs, and that later commits have touched neither. surplus is the
+	// number of input rows minus the number of output rows; it is positive if the compaction applied deletes. Putting
+	// back an input that is live again would duplicate its rows. So would putting back the inputs of an output that a
+	// later commit has rewritten.
 	oldestInput := int64(math.MaxInt64)
 	newestOutput := int64(0)
 	surplus := -lost.AddedRows - lost.ExistingRows
@@ -277,8 +326,9 @@ func (c *compaction) planUndo(ctx context.Context) error {
 	return c.confirmInputs(ctx)
 }
 
-// checkDeleteRewrite requires that only delete files were rewritten, and that the partitions have only grown since.
-// The inputs then apply to the same data files as before.
+// checkDeleteRewrite decides whether a rewrite whose missing outputs are delete files can be undone, and returns
+// errLossy if not. The snapshot must have rewritten nothing but delete files, and no later commit may have removed a
+// file from the affected partitions. The old delete files then apply to the same data files as before.
 func (c *compaction) checkDeleteRewrite(ctx context.Context) error {
 	for _, files := range []entrySet{c.inputs, c.outputs} {
 		for _, e := range files {
@@ -296,7 +346,8 @@ func (c *compaction) checkDeleteRewrite(ctx context.Context) error {
 	return c.confirmInputs(ctx)
 }
 
-// mayApply reports whether deletes may apply to an input or an output, whatever their sequence numbers are.
+// mayApply reports whether df is a delete file that may apply to one of the rewrite's input or output files. It goes by
+// the data file that df references or by df's partition, and ignores sequence numbers.
 func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	switch target := (fileID{path: check.TargetOf(df)}); {
 	case df.ContentType() == iceberg.EntryContentData:
@@ -312,8 +363,12 @@ func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	}
 }
 
-// checkLaterDeletes requires that the deletes since the compaction remove the same rows from its inputs as
-// from its outputs. That is true of equality deletes that are newer than both.
+// checkLaterDeletes returns errLossy unless the deletes that were committed since the compaction remove the same rows
+// from its inputs as from its outputs. newestOutput is the highest sequence number of the outputs.
+//
+// Only equality deletes with a higher sequence number pass. Position deletes name rows of the outputs, so the deleted
+// rows would return with the inputs. Equality deletes with a lower or equal number could apply to the inputs, but not
+// to the outputs.
 func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 	for id, e := range c.head.without(c.before) {
 		switch df := e.DataFile(); {
@@ -327,7 +382,8 @@ func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 	return nil
 }
 
-// confirmInputs requires that readers can use the inputs.
+// confirmInputs returns errLossy unless queries could read the files that are to be put back. Each file must still
+// exist with its recorded size, and no equality delete file may use a column that was dropped.
 func (c *compaction) confirmInputs(ctx context.Context) error {
 	for id, e := range c.inputs {
 		for _, field := range e.DataFile().EqualityFieldIDs() {
@@ -351,7 +407,9 @@ func (c *compaction) confirmInputs(ctx context.Context) error {
 	})
 }
 
-// putInputsBack removes the outputs of the compactions that can be undone, if that is permitted.
+// putInputsBack adds the undoing of compactions to the plan: it removes their outputs and adds their inputs. It does so
+// only with Drops.ExpireBroken, because the earlier snapshots must then expire. In any case, it adds the notes on the
+// rewrites that cannot be undone.
 func (p *plan) putInputsBack() {
 	p.Notes = append(p.Notes, p.putBack.notes...)
 	if !p.planner.opts.ExpireBroken {
@@ -366,7 +424,8 @@ func (p *plan) putInputsBack() {
 	p.FilesPutBack = int64(len(p.added))
 }
 
-// writeInputs writes the entries that are put back, with their original sequence numbers and row IDs.
+// writeInputs writes and returns new manifests for the files that the plan puts back. The entries keep their original
+// sequence numbers and row IDs, so the same deletes apply to them as before the compaction.
 func (p *plan) writeInputs(commit *manifest.Commit) (written []manifest.File, _ error) {
 	type kind struct {
 		spec    int

@@ -10,14 +10,16 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
-// attempt is the work of Stage for one commit attempt.
+// attempt records the files that one commit attempt has written, so that the next attempt can reuse them after a
+// conflict.
 type attempt struct {
-	commit    *manifest.Commit            // nil if there is no snapshot
-	manifests map[string][]manifest.File  // by manifestKey
-	vectors   map[string]iceberg.DataFile // by mergeKey
+	commit    *manifest.Commit            // nil if the attempt adds no snapshot
+	manifests map[string][]manifest.File  // the rewritten manifests, by manifestKey
+	vectors   map[string]iceberg.DataFile // the merged deletion vectors, by mergeKey
 }
 
-// Unused returns the files of earlier attempts that the staged plan does not reference.
+// Unused returns the paths in earlier, the files of earlier commit attempts, that this plan's attempt has not reused.
+// They can be deleted after the commit.
 func (p *plan) Unused(earlier []string) []string {
 	used := map[string]bool{}
 	for _, files := range p.current.manifests {
@@ -31,8 +33,12 @@ func (p *plan) Unused(earlier []string) []string {
 	return slices.DeleteFunc(slices.Clone(earlier), func(path string) bool { return used[path] })
 }
 
-// manifestKey covers the inputs of rewriteManifest that can differ between attempts: the values that
-// entries inherit, and the removals. Corrections depend only on the findings.
+// manifestKey returns a cache key for the result of rewriting p.head.manifests[index]. If the previous commit attempt
+// had the same key, its rewritten manifests can be reused. vectors has the merged deletion vectors, by the entry that
+// each replaces.
+//
+// The key covers everything that can differ between attempts: the values that entries inherit from the manifest list,
+// and what the plan does with each entry. Corrections are omitted, because they depend only on the findings.
 func (p *plan) manifestKey(index int, vectors map[place]iceberg.DataFile) string {
 	var key strings.Builder
 	m := manifest.NewFile(p.head.manifests[index])
@@ -51,7 +57,8 @@ func (p *plan) manifestKey(index int, vectors map[place]iceberg.DataFile) string
 	return key.String()
 }
 
-// mergeKey identifies a group of deletion vectors.
+// mergeKey returns a cache key for the union of a group of deletion vectors, so that a later commit attempt can reuse
+// the vector that an earlier attempt wrote.
 func mergeKey(group []*entry) string {
 	var key strings.Builder
 	for _, e := range group {

@@ -1,6 +1,12 @@
-// Package repair is the step that turns the findings of package check into fixes. It restores files, commits to one
-// branch, and may then expire the broken history. It deletes none of the table's files.
-// docs/adr/0025-repairs-edit-manifest-entries.md explains its choices.
+// Package repair is the step that turns the findings of package check into fixes. It deletes none of the table's files.
+// A repair has up to three stages:
+//
+//   - It restores the missing files that have an exact copy, which needs no commit.
+//   - Its first commit fixes the metadata of one branch, or rolls the branch back.
+//   - On request, a second commit expires the snapshots that remain broken.
+//
+// An obstacle is a reason, worded for the operator, why a repair commits nothing.
+// docs/adr/0025-repairs-edit-manifest-entries.md explains the design.
 package repair
 
 import (
@@ -34,6 +40,8 @@ type Options struct {
 	AllowFlinkV3Upsert  bool
 }
 
+// checkOptions returns the options for package check that correspond to o. The check calls reload if it needs a newer
+// version of the table.
 func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)) check.Options {
 	out := check.Options{Memory: o.Memory, Progress: o.Progress, Reload: reload, IgnoreCopies: o.Drops.IgnoreVersions}
 	if o.ReadData {
@@ -42,8 +50,12 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 	return out
 }
 
-// Run checks the branch that tbl presents without the claim. Under the claim, it plans again on the
-// latest snapshot and confirms that the missing files are still missing.
+// Run repairs the branch whose head is tbl's current snapshot. It restores missing files that have an exact copy,
+// commits the fixes that o permits, and then expires the broken snapshots if o asks for that. If errors remain in the
+// table, the returned error wraps ErrBroken, even if other problems were fixed.
+//
+// The check runs without the claim. Under the claim, Run plans again on the latest snapshot, and confirms that the
+// missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	e := newExpiration(committer, o)
@@ -54,7 +66,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return finish(ctx, committer, p.Repair, e, o)
 }
 
-// finish runs the expiration if it follows the first commit, which rep describes, and ends the step.
+// finish completes a repair or a rollback after its first commit, which rep describes. It expires the broken snapshots
+// if that was requested and the branch is now intact, and then ends the step. The error is the failure of that
+// expiration, or else stands for the problems that remain.
 func finish(ctx context.Context, committer *commit.Committer, rep result.Repair, e *expiration, o Options) (result.Step, error) {
 	var failure error
 	if e.follows(&rep) {
@@ -64,17 +78,20 @@ func finish(ctx context.Context, committer *commit.Committer, rep result.Repair,
 		rep.Notes = append(rep.Notes, "the broken snapshots remain, so repeat the command before another engine expires snapshots")
 	}
 
-	if commits := rep.Operation != "" || rep.RolledBackTo != nil || len(rep.Expired) > 0; commits { // They supersede a failed commit.
+	// A new commit supersedes a metadata file that the catalog lacks, so that finding no longer applies.
+	if commits := rep.Operation != "" || rep.RolledBackTo != nil || len(rep.Expired) > 0; commits {
 		rep.Remaining = slices.DeleteFunc(rep.Remaining, func(p result.Problem) bool { return p.Kind == string(check.StalePointer) })
 	}
 
-	// Problems that remain do not undo the fixes, so they decide the error but not the status alone.
+	// Remaining problems do not undo the fixes. Their error is therefore returned to the caller, but not passed to End,
+	// so the status still shows that something was fixed.
 	remaining := conclude(committer, rep, o)
 	step, failure := committer.End(ctx, failure)
 	return step, cmp.Or(failure, remaining)
 }
 
-// examine checks the branch, and returns a planner for the findings and the table's latest version.
+// examine runs package check on the branch whose head is tbl's current snapshot. It returns a planner that holds the
+// findings, and the table as reloaded after the check.
 func examine(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) (*planner, *table.Table, error) {
 	checkOptions := o.checkOptions(committer.ReloadMain)
 	checkOptions.Ref = branchview.Name(tbl)
@@ -97,19 +114,22 @@ func examine(ctx context.Context, committer *commit.Committer, tbl *table.Table,
 	return newPlanner(ctx, files, checked, o.Drops), tbl, nil
 }
 
-// run restores missing files and then fixes the rest. It returns the plan that was committed, or that there
-// was no reason to commit.
+// run is the part of Run before the expiration: it restores missing files, checks the branch, and commits the fixes. It
+// returns the plan that it committed, with the restored files added to its fixes. In a dry run, or if there is nothing
+// to commit, the returned plan was not committed. run also gives e what it needs to know for the expiration.
 func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) (*plan, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return nil, err
 	}
+	// Restore first. That loses nothing, and a restored file need not be dropped.
 	restored, surveyed, err := restoreAll(ctx, committer, files, o)
 	if err != nil {
 		return nil, err
 	}
 
-	// No earlier check or dry run could see what restored manifests list, so the flags cannot be meant for that.
+	// If a manifest or manifest list was restored, ignore the flags that drop files or history. No earlier check or dry
+	// run could see the files that it lists, so the operator cannot have agreed to losing them.
 	listsFiles := func(p result.Problem) bool {
 		return p.FileType == string(check.Manifest) || p.FileType == string(check.ManifestList)
 	}
@@ -118,6 +138,8 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *
 		o.Drops = Drops{}
 		e.isRequested = false
 	}
+
+	// Check the branch as it is after the restores.
 	planner, tbl, err := examine(ctx, committer, tbl, o)
 	if err != nil {
 		return nil, err
@@ -126,7 +148,8 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *
 	planner.findings = e.adopt(planner.findings)
 	planner.expiration = e
 
-	// A dry run continues as if the files had been restored, unless it would have to read them.
+	// A dry run has restored nothing, but plans as if it had. It cannot do that if a restorable manifest or manifest
+	// list is missing, because the plan depends on the files that are listed there.
 	isHidden := false
 	if o.DryRun {
 		isHidden = slices.ContainsFunc(planner.findings, func(f check.Finding) bool { return f.IsRestorable() && f.HidesFiles() })
@@ -146,7 +169,8 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *
 	return p, nil
 }
 
-// commitFixes plans the fixes of the metadata and, except in a dry run, commits them.
+// commitFixes plans the fixes of the branch's metadata and commits them. It returns the plan. It commits nothing in a
+// dry run, or if the plan has no fixes.
 func commitFixes(ctx context.Context, committer *commit.Committer, planner *planner, tbl *table.Table, o Options) (_ *plan, err error) {
 	c := &repairCommit{committer: committer, planner: planner}
 	committer.Result.Repair = &c.planner.Unchanged("").Repair // A step that fails reports no fixes.
@@ -165,7 +189,8 @@ func commitFixes(ctx context.Context, committer *commit.Committer, planner *plan
 	return c.plan, err
 }
 
-// conclude reports the plan, and returns the error for the problems that it leaves.
+// conclude makes rep the step's report, and sets the status according to whether anything was fixed and whether
+// problems remain. It returns the error for the remaining problems, or nil.
 func conclude(committer *commit.Committer, rep result.Repair, o Options) error {
 	rep.DryRun = o.DryRun
 	rep.ReadData = o.ReadData
@@ -186,7 +211,8 @@ func conclude(committer *commit.Committer, rep result.Repair, o Options) error {
 	return cmp.Or(committer.Conclude(status, result.RepairFinished), remaining)
 }
 
-// remainingError returns the error for the problems that a repair leaves, or nil.
+// remainingError returns the error for the problems that rep leaves unfixed. It is ErrBroken if a problem of severity
+// error remains or an obstacle stopped the repair, ErrPartial if some files could not be checked, and otherwise nil.
 func remainingError(rep *result.Repair) error {
 	switch {
 	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
@@ -200,7 +226,7 @@ func remainingError(rep *result.Repair) error {
 	}
 }
 
-// repairCommit is the commit.Prepared of a repair.
+// repairCommit is the commit.Prepared of a repair's first commit, which fixes the metadata of the branch.
 type repairCommit struct {
 	committer *commit.Committer
 	round     *commit.Round
@@ -208,6 +234,8 @@ type repairCommit struct {
 	plan      *plan
 }
 
+// prepare plans the repair again on the version of the table that was loaded under the claim. It returns nil if nothing
+// is left to fix.
 func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
 	c.round = r
 	if c.plan, err = c.planner.Plan(ctx, r.Table); err != nil || len(c.plan.Fixes) == 0 {
@@ -216,8 +244,12 @@ func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.P
 	return c, nil
 }
 
-// Rebase plans again after a commit conflict. The new plan reuses the files of the last where they still apply, so a
-// retry takes a few requests however large the repair is. Those files must still exist.
+// Rebase plans the repair again on tbl after a commit conflict. It returns commit.ErrInvalidated if the new plan fixes
+// nothing, fixes an additional file, or has another snapshot operation.
+//
+// The new plan reuses the manifests and deletion vectors that the previous attempt wrote, where they still apply. A
+// retry therefore takes a few requests, however large the repair is. The files of the previous attempt must still
+// exist.
 func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	next, err := c.planner.Plan(ctx, tbl)
 	if err != nil {
@@ -238,7 +270,9 @@ func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	return nil
 }
 
-// Expectations implements commit.Confirmer. A file that was missing or had another size may have been restored.
+// Expectations implements commit.Confirmer. It has the round confirm, under the claim, that each file that the plan
+// treats as missing is still missing, and that each file of the wrong size still has the size that the check saw.
+// Someone may have restored the file since, and the commit would then drop its rows or record a wrong size.
 func (c *repairCommit) Expectations() (all []commit.Expectation) {
 	for _, f := range c.plan.fixed {
 		if f.Kind != check.Missing && f.Kind != check.WrongSize {
@@ -256,8 +290,10 @@ func (c *repairCommit) Expectations() (all []commit.Expectation) {
 	return all
 }
 
-// Stage writes the plan's files and reads them back.
+// Stage writes and verifies the plan's files, and builds the commit request. If the plan only removes statistics, the
+// request adds no snapshot.
 func (c *repairCommit) Stage(ctx context.Context, tbl *table.Table) (staged table.TableCommit, _ commit.Change, err error) {
+	// The new snapshot must not inherit a statistics file that the repair removes.
 	if file := history.NearestStatistics(tbl.Metadata(), history.Head(tbl)); file != nil && slices.Contains(c.plan.Statistics, file.StatisticsPath) {
 		c.committer.StopInheritingStatistics()
 	}
@@ -278,7 +314,7 @@ func (c *repairCommit) Committed(snapshotID int64) {
 
 func (c *repairCommit) Unused(superseded []string) []string { return c.plan.Unused(superseded) }
 
-// change is a commit.Change that adds a snapshot, removes statistics, or both.
+// change is the commit.Change of a repair, whose commit adds a snapshot, removes statistics, or does both.
 type change struct {
 	commit.Change
 
@@ -289,6 +325,8 @@ func (c change) Allows(action string) bool {
 	return c.Change.Allows(action) || action == table.UpdateRemoveStatistics || action == table.UpdateRemovePartitionStatistics
 }
 
+// IsApplied reports whether current contains the commit. A commit without a snapshot counts as applied if the table no
+// longer has the statistics files that it removes.
 func (c change) IsApplied(ctx context.Context, req commit.Request, current *table.Table) (bool, int64, error) {
 	if c.plan.Operation == "" {
 		return len(removeStatistics(current, c.plan.Statistics...)) == 0, 0, nil

@@ -15,9 +15,9 @@ import (
 	"compactor/internal/result"
 )
 
-// Repoint points the catalog entry of a table at target, which comes from catalog.LoadVersion. The
-// current metadata file may be missing or corrupt. No file is written or deleted. Of o.Drops, only
-// IgnoreVersions applies.
+// Repoint points a table's catalog entry at another metadata file, which gives up the commits that this file lacks.
+// target is the table as catalog.LoadVersion has loaded it from that file. The current metadata file may be missing or
+// corrupt. No file is written or deleted. Repoint ignores all of o.Drops except IgnoreVersions.
 func Repoint(ctx context.Context, cfg commit.Config, cat commit.Repointer, target *table.Table, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, target)
 	report, err := repoint(ctx, committer, cat, target, o)
@@ -30,6 +30,8 @@ func Repoint(ctx context.Context, cfg commit.Config, cat commit.Repointer, targe
 	return rep, err
 }
 
+// repoint checks target, points the catalog entry at it, and returns the report. It changes nothing in a dry run, if
+// the entry already points to target, or if the report has an Obstacle.
 func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repointer, target *table.Table, o Options) (report result.Repair, _ error) {
 	from, err := cat.MetadataLocation(ctx, target.Identifier())
 	if err != nil {
@@ -42,12 +44,15 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 		return report, fmt.Errorf("check %s: %w", target.MetadataLocation(), err)
 	}
 
-	// A version with problems is better than none, and the other fixes need a table that loads.
+	// The target's own problems are reported, but do not stop the repair. A version with problems is better than none,
+	// and the other fixes need a table that loads.
 	report = (&planner{findings: checked.Findings}).Unchanged("").Repair
 	if from == target.MetadataLocation() {
 		return report, nil
 	}
 
+	// lost is nil if the current metadata file is readable. If the file is lost but has a copy, restoring the copy
+	// gives up no commits.
 	lost, err := check.LostMetadata(ctx, cat, target.Identifier(), from, checkOptions)
 	if err != nil {
 		return report, err
@@ -61,6 +66,7 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 		return report, err
 	}
 
+	// Confirm that the target belongs to this table, and report what is given up.
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
 	if lost == nil {
 		err = compareVersions(ctx, committer, target, &report)
@@ -71,7 +77,8 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 		return report, err
 	}
 
-	// A successor of the newest usable version is a failed commit, which can be discarded once the table loads.
+	// A target with a successor in storage is normally rejected, because the next commit would fork the history. But a
+	// successor of the newest usable version is a failed commit, which can be discarded once the table loads.
 	err = committer.CheckRepointable(ctx, target)
 	isNewest := lost != nil && slices.Contains(lost.Findings[0].Candidates, target.MetadataLocation())
 	if isNewest && outcome.LimitationOf(err) == outcome.LimitationUnregisteredCommit {
@@ -83,7 +90,9 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 	return report, committer.Repoint(ctx, cat, from, target)
 }
 
-// describeLoss confirms that target is next to the lost metadata file, and reports what is given up.
+// describeLoss adds notes to report on what repointing gives up when the current metadata file, which lost describes,
+// is missing or corrupt. The table's UUID cannot be read from that file, so describeLoss returns ErrSkipped unless
+// target's metadata file is in the same directory.
 func describeLoss(committer *commit.Committer, target *table.Table, lost check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {
@@ -101,7 +110,8 @@ func describeLoss(committer *commit.Committer, target *table.Table, lost check.F
 	return nil
 }
 
-// compareVersions confirms that target is a version of the same table, and reports the commits that it lacks.
+// compareVersions lists in report.GivenUp the snapshots that the table's current version has and target lacks. It
+// returns an error if target belongs to another table.
 func compareVersions(ctx context.Context, committer *commit.Committer, target *table.Table, report *result.Repair) error {
 	current, err := committer.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
 	if err != nil {

@@ -18,10 +18,12 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// maxRestorePasses allows for a manifest list, its manifests and their files.
+// maxRestorePasses is how many times a repair searches for missing files and restores them. A restored file can reveal
+// more missing files, on three levels: a manifest list, its manifests, and their data and delete files.
 const maxRestorePasses = 3
 
-// survey looks for missing and unreadable files in all snapshots of the table.
+// survey reloads the table, and checks all of its snapshots for missing and unreadable files. It decodes no data. The
+// report tells a repair which files to restore and which snapshots to expire.
 func survey(ctx context.Context, committer *commit.Committer, o Options) (check.Report, error) {
 	tbl, err := committer.ReloadMain(ctx)
 	if err != nil {
@@ -38,8 +40,11 @@ func survey(ctx context.Context, committer *commit.Committer, o Options) (check.
 	return checked, nil
 }
 
-// restoreAll restores the missing files of all snapshots that have an exact copy. It returns the fixes, and a survey of
-// the resulting table. A dry run only returns them, and cannot see what the missing manifests list.
+// restoreAll restores every missing file, of any snapshot, that has an exact copy in a trash or among the versions of
+// an S3 object. It returns one fix per file, and the report of survey on the resulting table.
+//
+// A dry run restores nothing and returns the fixes that it would make. They are incomplete if manifests are missing,
+// because the files that those list are unknown.
 func restoreAll(ctx context.Context, committer *commit.Committer, files *store.FS, o Options) (fixes []result.Problem, _ check.Report, _ error) {
 	for pass := 1; ; pass++ {
 		surveyed, err := survey(ctx, committer, o)
@@ -66,8 +71,8 @@ func restoreAll(ctx context.Context, committer *commit.Committer, files *store.F
 	}
 }
 
-// RestoreMetadata restores the metadata file of a table that does not load. lost comes from check.Unloadable. If the
-// file has no exact copy, the error wraps ErrBroken and contains the fix.
+// RestoreMetadata restores the current metadata file of a table that does not load. lost is the finding about that file
+// from check.Unloadable. If the file has no exact copy, the error wraps ErrBroken and tells the operator what to do.
 func RestoreMetadata(ctx context.Context, lost check.Finding, dryRun bool) (result.Step, error) {
 	switch {
 	case !lost.IsRestorable():
@@ -81,8 +86,8 @@ func RestoreMetadata(ctx context.Context, lost check.Finding, dryRun bool) (resu
 	return result.Step{Step: result.StepRestore, Status: outcome.Done, Reason: "restored the metadata file " + lost.File}, nil
 }
 
-// restore copies back the files of restorable findings. The claim is not needed, because the table already
-// references the files.
+// restore copies each file in missing back to its path. IsRestorable must be true for all of the findings. A file that
+// is already back is not an error. The claim is not needed, because the table already references the files.
 func restore(ctx context.Context, missing []check.Finding) error {
 	return parallel.ForEach(ctx, parallel.Requests, missing, func(ctx context.Context, _ int, f check.Finding) error {
 		if err := f.Copy.Trash.Restore(ctx, f.Copy.File); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -92,8 +97,10 @@ func restore(ctx context.Context, missing []check.Finding) error {
 	})
 }
 
-// recordImports tells the tables whose orphan removal took files that the named table uses them. Their next search
-// would otherwise remove the restored files again.
+// recordImports protects the files in missing that the table called name has imported from another table's directory.
+// The other table's orphan removal has moved them to its trash, and would remove them again once they are restored.
+// recordImports prevents that by listing them in the other table's record of imported files. Call it before restoring
+// them.
 func recordImports(ctx context.Context, files *store.FS, name string, missing []check.Finding) error {
 	byOwner := map[string][]string{}
 	for _, f := range missing {

@@ -16,8 +16,9 @@ import (
 	"compactor/internal/result"
 )
 
-// RollBack moves the branch that tbl presents to one of its ancestors. The later snapshots stay in the
-// table, and none of its files is written or deleted. Of o.Drops, only IgnoreVersions and ExpireBroken apply.
+// RollBack moves the branch whose head is tbl's current snapshot back to snapshotID, which must be one of its
+// ancestors. The later snapshots stay in the table, and none of the table's files is written or deleted. RollBack
+// ignores all of o.Drops except IgnoreVersions and ExpireBroken.
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
@@ -30,11 +31,15 @@ func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshot
 
 // rollback is the commit.Prepared and the commit.Change of a rollback.
 type rollback struct {
-	target int64
+	target int64 // ID of the snapshot that becomes the head of the branch
 	report result.Repair
 }
 
+// run checks the rollback and commits it, and describes the outcome in r.report. It commits nothing in a dry run, if
+// the branch is already at the target, or if it finds an obstacle. It also gives e what it needs to know for the
+// expiration that may follow.
 func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
+	// List the commits to give up, and check the branch as it would be afterward.
 	if err := r.Rebase(ctx, tbl); err != nil {
 		return err
 	}
@@ -49,6 +54,7 @@ func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *ta
 		}
 	}
 
+	// Do not roll back to a snapshot whose files are unknown, or if the requested expiration could not follow.
 	obstacle := findObstacle(findings)
 	if slices.ContainsFunc(findings, isMissingManifest) {
 		obstacle = fmt.Sprintf(unknownFiles, check.Manifest)
@@ -70,6 +76,7 @@ func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *ta
 			"so it may lack rows that the table had both before and after; if so, roll back to an earlier snapshot", r.target))
 	}
 
+	// Do not give up commits if restoring files may fix the current head instead.
 	if !o.Drops.IgnoreVersions {
 		head, _, err := examine(ctx, committer, tbl, Options{Memory: o.Memory, Progress: o.Progress})
 		if err != nil {
@@ -84,13 +91,14 @@ func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *ta
 		return err
 	}
 
+	// Under the claim, list the commits again, because writers may have added some.
 	e.record(ctx, tbl, &r.report)
 	return committer.RunOnce(ctx, commit.ClaimWork, func(ctx context.Context, round *commit.Round) (commit.Prepared, error) {
 		return r, r.Rebase(ctx, round.Table)
 	})
 }
 
-// checkTarget returns the problems that the branch has after the rollback.
+// checkTarget runs package check on the branch as it would be after the rollback, and returns the findings.
 func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options) ([]check.Finding, error) {
 	meta, err := simulate(tbl, &r.report)
 	if err != nil {
@@ -105,7 +113,8 @@ func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options)
 	return checked.Findings, err
 }
 
-// Rebase lists the commits between the head of the branch and the target.
+// Rebase records in r.report the commits that the rollback gives up in tbl: those after the target, up to the head of
+// the branch. It returns ErrSkipped if the target is neither the head nor one of its retained ancestors.
 func (r *rollback) Rebase(_ context.Context, tbl *table.Table) error {
 	r.report.RolledBackTo = nil
 	r.report.GivenUp = nil
@@ -132,7 +141,8 @@ func (*rollback) Unused([]string) []string  { return nil }
 func (*rollback) Allows(action string) bool { return action == table.UpdateSetSnapshotRef }
 func (*rollback) KeptFiles() string         { return "no file was written or deleted" }
 
-// IsApplied reports whether the branch descends from the target without a commit that was given up.
+// IsApplied reports whether the rollback has taken effect in current. It has if the branch is at the target, or
+// descends from it through none of the commits that the rollback gives up. Other writers may have committed since.
 func (r *rollback) IsApplied(_ context.Context, _ commit.Request, current *table.Table) (bool, int64, error) {
 	for s := range history.Ancestry(current.Metadata(), current.CurrentSnapshot()) {
 		if s.SnapshotID == r.target {

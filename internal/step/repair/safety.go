@@ -12,17 +12,21 @@ import (
 	"compactor/internal/iceberg/manifest"
 )
 
-// The defaults of Options.MaxMissingRatio. A few files can be a large part of a small table.
+// The defaults of Drops.MaxMissingRatio. If at most fewFiles files are missing, fewFilesRatio applies instead of
+// defaultMissingRatio, because a few files can be a large part of a small table.
 const (
 	defaultMissingRatio = 0.1
 	fewFiles            = 10
 	fewFilesRatio       = 0.5
 )
 
+// unknownFiles is the format of the obstacle for a manifest or manifest list that cannot be used. Its argument is the
+// file type.
 const unknownFiles = "a %s cannot be read or is incomplete, so the table's files are unknown"
 
-// findObstacle returns the reason why no commit may build on the checked snapshot, or "". Missing
-// manifests are left to checkDrops.
+// findObstacle returns the reason why a repair must not commit on top of the snapshot that has these findings, or "" if
+// it may. The reason is that the catalog points to outdated metadata, or that a manifest or manifest list is unusable.
+// A manifest that is merely missing is left to checkDrops, because the operator may choose to drop it.
 func findObstacle(findings []check.Finding) string {
 	for _, f := range findings {
 		switch {
@@ -35,9 +39,12 @@ func findObstacle(findings []check.Finding) string {
 	return ""
 }
 
-// checkDrops returns the reason why the plan's missing files must not be removed, or "".
+// checkDrops is the safety check before a repair drops missing files or manifests, which loses their rows. It returns
+// the reason why the plan must not be committed, or "" if it may be or drops nothing. For example, the files may be
+// recoverable, may only be out of this machine's reach, or may need a permission that the operator has not given.
 func (p *plan) checkDrops() string {
 	o := p.planner.opts
+	// Find out what the plan drops, and whether a copy or a rewrite's inputs could replace any of it.
 	var missing int64
 	var drops, recoverable, hasInputs bool
 	droppedCommits := map[int64]bool{} // sequence numbers of dropped data files
@@ -60,6 +67,7 @@ func (p *plan) checkDrops() string {
 	}
 	missing += countDataFiles(p.dropped)
 
+	// By default, 4 missing files of 10 may be dropped (limit 50%), but 11 of 100 may not (limit 10%).
 	total := p.head.totals.files[iceberg.EntryContentData] + countDataFiles(p.head.missing)
 	ratio := float64(missing) / float64(max(total, 1))
 	limit := cmp.Or(o.MaxMissingRatio, defaultMissingRatio)
@@ -68,6 +76,8 @@ func (p *plan) checkDrops() string {
 	}
 	incomplete := slices.ContainsFunc(p.planner.findings, func(f check.Finding) bool { return f.Kind == check.Unchecked })
 
+	// The ways to recover the rows come first, so that the operator hears of them before the flags that give the rows
+	// up.
 	switch unmounted := p.unmountedDir(); {
 	case !drops:
 		return ""
@@ -95,8 +105,9 @@ func (p *plan) checkDrops() string {
 	}
 }
 
-// keepsRepeatedDeletes reports whether a second entry of an equality delete file stays, and has one
-// of the given sequence numbers.
+// keepsRepeatedDeletes reports whether the plan drops the data files of a repeated upsert, but keeps its repeated
+// equality deletes. Those deletes would then remove the rows of the original commit, and nothing would replace the
+// rows. sequences holds the sequence numbers of the dropped data files.
 func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 	for _, e := range p.head.entries {
 		if isEquality(e) && e.removal == kept && sequences[e.sequence] && p.groupOf(e)[0].sequence < e.sequence {
@@ -106,7 +117,10 @@ func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 	return false
 }
 
-// checkCorrections returns the reason why entries must not be adjusted to their files' rows, or "".
+// checkCorrections is the safety check before a repair changes an entry's row count or metrics to match its file. The
+// entry may be right and the file overwritten, in which case the correction would hide the damage. It returns the
+// reason why the plan must not be committed if such a file has an earlier version, or if the search for versions
+// failed. Otherwise, and with IgnoreVersions, it returns "".
 func (p *plan) checkCorrections() string {
 	for _, f := range p.fixed {
 		switch {
@@ -120,7 +134,9 @@ func (p *plan) checkCorrections() string {
 	return ""
 }
 
-// checkGivingUp returns the reason why commits must not be given up to get rid of the findings, or "".
+// checkGivingUp is the safety check before a rollback or a repointing gives up commits. Restoring files may fix the
+// table without that loss. It returns the reason not to proceed if a broken file has a copy, or if the search for
+// copies failed. Otherwise, and with IgnoreVersions, it returns "".
 func (p *planner) checkGivingUp() string {
 	canRestore := func(f check.Finding) bool { return f.Severity == check.Error && f.Copy != nil }
 	switch {

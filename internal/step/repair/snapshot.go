@@ -14,7 +14,7 @@ import (
 // fileID identifies a file, or a deletion vector in a Puffin file.
 type fileID struct {
 	path   string
-	offset int64
+	offset int64 // of a deletion vector in its Puffin file; 0 for other files
 }
 
 func idOf(df iceberg.DataFile) fileID {
@@ -24,19 +24,21 @@ func idOf(df iceberg.DataFile) fileID {
 	return fileID{path: df.FilePath()}
 }
 
-// place locates an entry by the index of its manifest and its index among the live entries. A path
-// would be ambiguous, because a snapshot can list a manifest twice.
+// place locates an entry within a snapshot: by the index of its manifest in snapshot.manifests, and by its index among
+// the live entries of that manifest. The manifest's path would be ambiguous, because a snapshot can list a manifest
+// twice.
 type place struct{ manifest, position int }
 
-// entry is a live entry of a file with a finding, or of position deletes that may apply to such a file.
+// entry is a live manifest entry that a repair may change, together with the planned change. Entries are kept only for
+// the files in planner.suspects, and for position deletes that may apply to such a file.
 type entry struct {
 	place    place
 	file     iceberg.DataFile // without statistics
-	sequence int64
-	target   string // result of check.TargetOf
+	sequence int64            // data sequence number; a plan may raise it
+	target   string           // the only data file that these position deletes apply to, or ""
 
 	// A plan sets these.
-	missing, unreadable bool
+	missing, unreadable bool // unreadable includes missing, corrupt and unchecked files
 	correction          correction
 	removal             removal
 }
@@ -47,7 +49,7 @@ type totals struct {
 	bytes          int64
 }
 
-// add counts a file n times. n may be negative.
+// add adds n times the file count, records and bytes of df to t. An n of -1 subtracts the file.
 func (t *totals) add(df iceberg.DataFile, n int64) {
 	size := manifest.ContentSize(df)
 	t.files[df.ContentType()] += n
@@ -73,14 +75,14 @@ func (t *totals) addToSummary(summary iceberg.Properties) {
 	}
 }
 
-// manifestScan is what plans need to know about a manifest.
+// manifestScan is what a repair remembers of a manifest, so that it can plan again without reading the manifest again.
 type manifestScan struct {
-	totals   totals
-	entries  []entry
-	equality []int64 // sequence numbers of all equality deletes
+	totals   totals  // of all live entries
+	entries  []entry // only those that a plan may change
+	equality []int64 // sequence numbers of all equality delete files
 }
 
-// scan adds manifests to p.scans.
+// scan reads those of manifests that are not yet in the cache p.scans, and adds them to it.
 func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
 	tableReader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
@@ -120,6 +122,8 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 	return nil
 }
 
+// scanManifest reads one manifest. It computes the totals of all live entries, but keeps only the entries that a plan
+// may change. The places of those entries lack the manifest's index, which readSnapshot fills in.
 func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m iceberg.ManifestFile) (*manifestScan, error) {
 	scan := &manifestScan{}
 	position := 0
@@ -145,20 +149,23 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 	return scan, nil
 }
 
-// snapshot holds one plan's copy of the entries that it may change.
+// snapshot is one plan's working copy of the snapshot to repair: all of its manifests, and those of its entries that
+// the plan may change, with several indexes. The plan records its decisions in these entries.
 type snapshot struct {
-	manifests []iceberg.ManifestFile
-	missing   []iceberg.ManifestFile // not in manifests
-	indexes   map[string][]int       // of manifests, by path
-	totals    totals
-	equality  map[int64]int // number of equality deletes that stay, by sequence number
+	manifests []iceberg.ManifestFile // those that exist
+	missing   []iceberg.ManifestFile // those that the check found missing
+	indexes   map[string][]int       // positions in manifests, by path; a manifest may be listed twice
+	totals    totals                 // of all live entries in manifests, before the repair
+	equality  map[int64]int          // number of equality delete files that stay, by sequence number
 
 	entries    map[place]*entry
 	byFile     map[fileID][]*entry
 	byIdentity map[string][]*entry // by check.IdentityOf
-	byTarget   map[string][]*entry
+	byTarget   map[string][]*entry // by entry.target
 }
 
+// readSnapshot returns a new working copy of tbl's current snapshot for one plan. It reads only the manifests that no
+// earlier plan has read. For a table without a snapshot, the copy is empty.
 func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapshot, err error) {
 	s := &snapshot{
 		indexes: map[string][]int{}, equality: map[int64]int{}, entries: map[place]*entry{},

@@ -22,10 +22,13 @@ import (
 // summaryPrefix starts the keys of a repair's snapshot summary.
 const summaryPrefix = "compactor.repair."
 
+// errMismatch means that the manifests that a repair wrote do not add up to the totals that it planned.
 var errMismatch = outcome.WithClass(outcome.ErrIntegrity, nil, errors.New("the written files do not match the plan"))
 
-// stageSnapshot writes the plan's files and returns the commit request. properties go into the snapshot summary.
+// stageSnapshot writes the deletion vectors, manifests and manifest list of the repair's new snapshot, verifies the
+// manifests, and returns the commit request. properties go into the snapshot summary.
 func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time.Time, properties iceberg.Properties) (table.TableCommit, error) {
+	// A retry keeps the snapshot ID of the previous attempt, so that it can reuse that attempt's manifests.
 	commit, err := manifest.Begin(ctx, p.tbl, files)
 	if err != nil {
 		return table.TableCommit{}, err
@@ -41,6 +44,8 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 		}
 	}
 
+	// The vectors come before the manifests that list them. The manifest writer must also know which Puffin files stay
+	// in use: they get no DELETED entry, on which another engine's cleanup would delete them.
 	vectors, err := p.writeVectors(ctx, files)
 	if err != nil {
 		return table.TableCommit{}, err
@@ -59,6 +64,8 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 	}
 	manifests = append(manifests, inputs...)
 
+	// Read the result back before it can be committed, because an entry that went missing would remove a file from the
+	// table.
 	added := slices.Collect(maps.Values(vectors))
 	for _, e := range p.added {
 		added = append(added, e.DataFile())
@@ -71,7 +78,9 @@ func (p *plan) stageSnapshot(ctx context.Context, files *tableio.Files, now time
 	return commit.Stage(ctx, now, manifests, summary)
 }
 
-// writeManifests returns the manifests of the new snapshot.
+// writeManifests rewrites the manifests that the plan changes, and those for which the manifest list has no counts. It
+// returns them together with the unchanged manifests. It reuses the output of the previous commit attempt where
+// possible. vectors has the merged deletion vectors, by the entry that each replaces.
 func (p *plan) writeManifests(ctx context.Context, commit *manifest.Commit, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
 	parts := make([][]manifest.File, len(p.head.manifests))
 	keys := make([]string, len(p.head.manifests))
@@ -101,7 +110,9 @@ func (p *plan) writeManifests(ctx context.Context, commit *manifest.Commit, vect
 	return slices.Concat(parts...), err
 }
 
-// rewriteManifest applies the plan to a manifest. The result is empty if no entry remains.
+// rewriteManifest writes a copy of p.head.manifests[index] with the planned corrections and removals, and returns the
+// new manifests. The result is empty if no entry remains. vectors has the merged deletion vectors, by the entry that
+// each replaces.
 func (p *plan) rewriteManifest(ctx context.Context, commit *manifest.Commit, index int, vectors map[place]iceberg.DataFile) ([]manifest.File, error) {
 	m := p.head.manifests[index]
 	reader, err := manifest.NewReader(ctx, p.tbl)
@@ -130,7 +141,8 @@ func (p *plan) rewriteManifest(ctx context.Context, commit *manifest.Commit, ind
 	return w.Close()
 }
 
-// writeEntry writes what becomes of a stored entry. planned and replacement may be nil.
+// writeEntry copies one entry of an old manifest, stored, to w, and applies the planned correction or removal. planned
+// is nil if the entry stays as it is. replacement is a merged deletion vector to write in place of the entry, or nil.
 func writeEntry(w *manifest.Writer, stored iceberg.ManifestEntry, planned *entry, replacement iceberg.DataFile) error {
 	switch {
 	case planned == nil:
@@ -156,8 +168,9 @@ func (p *plan) removedFiles() (removed []iceberg.DataFile) {
 	return removed
 }
 
-// summarize returns the snapshot's summary and totals. The parent's totals may or may not include the
-// wrong values, so the new totals come from the entries.
+// summarize returns the summary of the repair's snapshot, and the totals that its manifests must add up to. added has
+// the files that the repair adds. The totals are computed from the entries, because the parent's summary may or may not
+// include the wrong values that the repair corrects.
 func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) {
 	after := p.head.totals
 	for _, df := range added {
@@ -188,7 +201,8 @@ func (p *plan) summarize(added []iceberg.DataFile) (iceberg.Properties, totals) 
 	return summary, after
 }
 
-// verify reads the new manifests back, and compares the snapshot's totals with the plan's.
+// verify reads the new manifests back. files holds all manifests of the repair's snapshot, and verify returns
+// errMismatch unless their numbers of files, records and bytes add up to expected.
 func (p *plan) verify(ctx context.Context, files []manifest.File, expected totals) error {
 	manifests := make([]iceberg.ManifestFile, len(files))
 	for i, f := range files {

@@ -15,7 +15,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// writeVectors writes the merged deletion vectors. Each takes the place of its newest input.
+// writeVectors writes one merged deletion vector for each group in p.merges, or reuses the vector of the previous
+// commit attempt. The result maps the place of each group's newest entry to the merged vector, which replaces that
+// entry.
 func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[place]iceberg.DataFile, error) {
 	storage, err := files.Open(ctx, p.tbl)
 	if err != nil {
@@ -44,7 +46,9 @@ func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[plac
 	return out, err
 }
 
-// writeUnion keeps every delete, because each vector was committed.
+// writeUnion writes a Puffin file at location with the union of the deletion vectors in group, which belong to one data
+// file. It reads the file back, and returns its description for a manifest. The union is correct because each of the
+// vectors was committed, so each of their deletes was intended.
 func writeUnion(ctx context.Context, storage icebergio.WriteFileIO, location string, group []*entry) (iceberg.DataFile, error) {
 	union := dv.NewRoaringPositionBitmap()
 	for _, e := range group {

@@ -26,7 +26,8 @@ import (
 	"compactor/internal/trash"
 )
 
-// batchSize is the number of files that are in memory at once.
+// batchSize is how many files of the trash's listing are collected before they are restored. It bounds the memory for
+// the listing.
 const batchSize = 4000
 
 // Options configures Run. maintenance.RestoreOptions describes the fields.
@@ -37,7 +38,9 @@ type Options struct {
 	DryRun    bool
 }
 
-// Run restores the selected files. Without a selection, it only lists the trash.
+// Run copies the files that o selects from the table's trash back to their original paths. If o sets neither Run nor
+// AllRuns, it only lists the trash. A file that cannot be restored does not stop the others; the error then wraps
+// ErrPartial.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
 	committer.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
@@ -53,18 +56,21 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return committer.End(ctx, r.conclude())
 }
 
-// restoration is the progress of Run.
+// restoration holds the state of one call of Run.
 type restoration struct {
 	committer *commit.Committer
 	trash     *trash.Trash
 	opts      Options
 	rep       *result.Restore
-	runs      map[string]result.TrashRun // every selected run, even if all of its files are in place
+	// runs has the counts of each run that moved a selected file to the trash, by the run's name. It includes a run
+	// whose files are all back at their paths already.
+	runs map[string]result.TrashRun
 }
 
 func (r *restoration) isListing() bool { return r.opts.Run == "" && !r.opts.AllRuns }
 func (r *restoration) writes() bool    { return !r.isListing() && !r.opts.DryRun }
 
+// run lists the trash, and passes the selected files to restore in batches.
 func (r *restoration) run(ctx context.Context) error {
 	isSelected := r.selection(ctx)
 	batch := map[string]trash.File{} // by path, so that a file is not restored twice concurrently
@@ -88,7 +94,9 @@ func (r *restoration) run(ctx context.Context) error {
 	return cmp.Or(r.restore(ctx, batch), context.Cause(ctx))
 }
 
-// selection returns the filter for the options. Of the copies of a path in all runs, it selects the newest.
+// selection returns a function that reports whether the options select a file of the trash. A mere listing selects all
+// files. With AllRuns, several runs may have trashed the same path, and only the newest copy is selected. Finding that
+// copy takes an additional listing of the trash.
 func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 	if !r.opts.AllRuns {
 		return func(f trash.File) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
@@ -108,7 +116,8 @@ func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 	return isNewest
 }
 
-// restore restores a batch, or only checks that it can be restored, and counts the results.
+// restore restores the files of batch, which is keyed by original path, and adds the results to the report. A listing
+// or a dry run only checks that they can be restored. A failure of one file is reported, not returned.
 func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) error {
 	action := r.trash.CheckRestorable
 	if r.writes() {
@@ -147,11 +156,14 @@ func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) 
 	return nil
 }
 
+// fail records a failure in the report. subject is the path of a file, or "trash" if the listing failed.
 func (r *restoration) fail(subject string, err error) {
 	r.rep.Failed++
 	r.committer.Result.AddFailedFile(subject, err)
 }
 
+// conclude adds the totals to the report and sets the step's status. It returns ErrPartial if anything failed, and
+// ErrUsage if the trash has no files of the run that the options name.
 func (r *restoration) conclude() error {
 	committer, rep := r.committer, r.rep
 	if r.opts.Run != "" && len(r.runs) == 0 && rep.Failed == 0 {

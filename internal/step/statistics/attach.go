@@ -17,19 +17,21 @@ import (
 	"compactor/internal/result"
 )
 
-// attachment commits computed statistics. It is its own commit.Prepared.
+// attachment writes computed statistics to storage and attaches them to a snapshot. It is also the commit.Prepared of
+// that commit.
 type attachment struct {
 	committer *commit.Committer
 	plan      *plan
 
-	file          stats.File
+	file          stats.File           // the column statistics: a Puffin file of distinct value sketches
 	partitionFile *stats.PartitionFile // nil if there are no partition statistics to write
-	writtenPath   string               // of one of the new files
+	writtenPath   string               // of the file that was written last; identifies the commit in the table
 	replacedPath  string               // of the statistics file that the commit replaces, if any
 }
 
-// commit commits column and partition statistics together. If the catalog does not support partition
-// statistics, it commits the column statistics alone.
+// commit writes and commits the column and partition statistics together, verifies that the catalog has stored them,
+// and sets the step's status. If the catalog does not support partition statistics, it commits the column statistics
+// alone.
 func (a *attachment) commit(ctx context.Context) error {
 	committer := a.committer
 	err := committer.RunOnce(ctx, commit.ClaimWork, a.write)
@@ -48,7 +50,8 @@ func (a *attachment) commit(ctx context.Context) error {
 	return committer.Conclude(outcome.Done, result.StatisticsStored)
 }
 
-// dropPartitionFile gives up the partition statistics. If they were the only work, it concludes the step.
+// dropPartitionFile continues the step without partition statistics, and reports why: rejectedBy, which is "catalog" or
+// "object store", has rejected them with err. If they were the only work, it ends the step with nothing to do.
 func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
 	rep := a.committer.Result.Statistics
 	a.partitionFile = nil
@@ -61,7 +64,8 @@ func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
 	}
 }
 
-// write stores the statistics files.
+// write stores the statistics files in the table's metadata directory, and returns a as the work for the round to
+// commit. It returns nil and ends the step if the snapshot has expired, or if the store rejects the only file to write.
 func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	id := a.plan.snapshotID
 	if r.Table.SnapshotByID(id) == nil {
@@ -101,7 +105,8 @@ func (a *attachment) write(ctx context.Context, r *commit.Round) (commit.Prepare
 	return a, nil
 }
 
-// Rebase has little to check, because statistics remain valid as long as their snapshot exists.
+// Rebase returns commit.ErrInvalidated if the snapshot that the statistics describe has expired in tbl. No other
+// concurrent commit matters, because statistics remain valid as long as their snapshot exists.
 func (a *attachment) Rebase(_ context.Context, tbl *table.Table) error {
 	if tbl.SnapshotByID(a.plan.snapshotID) == nil {
 		return commit.Invalidatedf("snapshot %d has expired", a.plan.snapshotID)
@@ -109,9 +114,10 @@ func (a *attachment) Rebase(_ context.Context, tbl *table.Table) error {
 	return nil
 }
 
-// Stage attaches the column statistics to the current snapshot if it has the same rows as the snapshot
-// that was read. Otherwise they stay with the snapshot that was read. Partition statistics always do,
-// because they count files, which every commit changes.
+// Stage builds the request that attaches the statistics. Other commits may have followed the snapshot that was read. If
+// they left the rows unchanged, as a compaction does, the column statistics go to the current snapshot. Otherwise they
+// go to the snapshot that was read. Partition statistics always go to the snapshot that was read, because they count
+// files, which every commit changes.
 func (a *attachment) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
 	meta := tbl.Metadata()
 	a.file.SnapshotID = a.plan.snapshotID
@@ -132,6 +138,7 @@ func (a *attachment) Stage(_ context.Context, tbl *table.Table) (table.TableComm
 	return commit.MetadataUpdates(tbl, updates...), setChange{a.writtenPath}, nil
 }
 
+// Committed adds the committed statistics to the report.
 func (a *attachment) Committed(int64) {
 	rep := a.committer.Result.Statistics
 	rep.AttachedTo = a.file.SnapshotID
@@ -144,11 +151,12 @@ func (a *attachment) Committed(int64) {
 
 func (*attachment) Unused(superseded []string) []string { return superseded }
 
-// verifyStored reloads the table to check that the catalog stored the committed statistics. It
-// concludes the step if there is anything unusual to report.
+// verifyStored reloads the table to check that the catalog has stored the committed statistics. The commit response is
+// not enough: for a snapshot that already has statistics, Lakekeeper 0.13.3 responds with the new file but keeps the
+// old file in its database. In that case, verifyStored removes the old statistics and sets the new ones again.
 //
-// The commit response is not enough. For a snapshot that already has statistics, Lakekeeper 0.13.3
-// responds with the new file but keeps the old file in its database.
+// It returns ErrSkipped if the catalog still lacks the column statistics. It sets the step's status itself if the table
+// cannot be reloaded, the snapshot has expired, or another writer has set statistics concurrently.
 func (a *attachment) verifyStored(ctx context.Context) error {
 	committer, id := a.committer, a.file.SnapshotID
 	tbl, err := committer.Reload(ctx)
@@ -181,14 +189,15 @@ func (a *attachment) verifyStored(ctx context.Context) error {
 	}
 }
 
-// hasReplacedFile reports whether the snapshot still has the file that the commit should have replaced.
+// hasReplacedFile reports whether, in tbl, the snapshot still has the old statistics file that the commit should have
+// replaced. That means that the catalog has ignored the update.
 func (a *attachment) hasReplacedFile(tbl *table.Table) bool {
 	return a.replacedPath != "" && storedStatisticsPath(tbl, a.file.SnapshotID) == a.replacedPath
 }
 
-// removeThenSet replaces the snapshot's statistics in two commits. It is only a fallback, because the
-// snapshot has no statistics in between. Each round leaves the table alone if it finds statistics
-// from another writer.
+// removeThenSet replaces the snapshot's statistics in two commits: the first removes the old file, and the second sets
+// the new file. It is only a fallback for catalogs that ignore a direct replacement, because the snapshot has no
+// statistics in between. Each commit is omitted if the snapshot has statistics from another writer by then.
 func (a *attachment) removeThenSet(ctx context.Context) error {
 	id := a.file.SnapshotID
 	hasNone := func(tbl *table.Table) bool { return tbl.SnapshotByID(id) != nil && storedStatisticsPath(tbl, id) == "" }

@@ -12,7 +12,7 @@ import (
 
 // singleUpdate is a commit.Prepared that writes no file and commits one metadata update.
 type singleUpdate struct {
-	isNeeded func(*table.Table) bool
+	isNeeded func(*table.Table) bool // reports whether this version of the table still needs the update
 	update   table.Update
 	change   commit.Change
 }
@@ -31,7 +31,8 @@ func (u singleUpdate) Stage(_ context.Context, tbl *table.Table) (table.TableCom
 func (singleUpdate) Committed(int64)          {}
 func (singleUpdate) Unused([]string) []string { return nil }
 
-// setChange is the commit.Change that attaches new statistics files. path is one of those files.
+// setChange is the commit.Change that attaches new statistics files. path is the location of any one of those files: if
+// the table references it, the commit was applied.
 type setChange struct{ path string }
 
 func (setChange) Allows(action string) bool {

@@ -23,19 +23,20 @@ import (
 // plan says which statistics a snapshot lacks, and what must be read to compute them.
 type plan struct {
 	snapshotID                    int64
-	fields                        []iceberg.NestedField
-	needsColumns, needsPartitions bool
+	fields                        []iceberg.NestedField // the columns whose distinct values are counted
+	needsColumns, needsPartitions bool                  // the snapshot lacks column statistics, or partition statistics
 
 	previous *reusableStatistics // nil if no existing statistics can be built on
-	isReused bool                // the Puffin file of previous is usable
-	existing stats.File          // the column statistics, unless readsFiles is set
+	isReused bool                // the Puffin file of previous exists and can be built on
+	existing stats.File          // the column statistics to attach or report if no data files are read
 
-	readsFiles bool
-	files      []iceberg.DataFile           // not covered by sketches
+	readsFiles bool                         // the column statistics must be computed from files and sketches
+	files      []iceberg.DataFile           // the live data files that sketches does not cover
 	sketches   map[int]*theta.CompactSketch // of previous, by field ID
 }
 
-// newPlan plans from the metadata of a table that has a snapshot. selectFiles completes the plan.
+// newPlan decides which statistics the current snapshot lacks, and which earlier statistics may be built on. tbl must
+// have a snapshot. newPlan reads no files; call selectFiles to complete the plan.
 func newPlan(tbl *table.Table, o Options) (_ *plan, err error) {
 	meta := tbl.Metadata()
 	head := tbl.CurrentSnapshot()
@@ -78,7 +79,9 @@ func hasPartitionStatistics(meta table.Metadata, snapshotID int64) bool {
 	return false
 }
 
-// selectFiles finds the data files that previous statistics do not cover.
+// selectFiles completes the plan with the data files that must be read for the column statistics. Those are all live
+// files, or only the files that were added since the earlier statistics that the plan builds on. If no rows were added
+// since, no file is read. It returns ErrSkipped if a file to read is not unencrypted Parquet.
 func (p *plan) selectFiles(ctx context.Context, tbl *table.Table, log zerolog.Logger) (err error) {
 	if !p.needsColumns {
 		return nil
@@ -117,8 +120,12 @@ func (p *plan) selectFiles(ctx context.Context, tbl *table.Table, log zerolog.Lo
 	return nil
 }
 
-// loadSketches reads the previous statistics. They are not reused if the Puffin file is missing, or if
-// rows were added and its sketches may be incompatible with ours.
+// loadSketches reads the Puffin file of the earlier statistics, p.previous, and sets p.isReused if the new statistics
+// can build on it. If rows were added since, it also decodes the file's sketches, to which the new values will be
+// added.
+//
+// It is not an error if the file is missing, or if its sketches are needed but may be incompatible with compactor's.
+// All data files are then read instead.
 func (p *plan) loadSketches(ctx context.Context, tbl *table.Table, log zerolog.Logger) error {
 	if p.previous == nil {
 		return nil
@@ -154,9 +161,12 @@ type reusableStatistics struct {
 	rowsAdded bool // rows were appended after the statistics were computed
 }
 
-// findReusable returns the statistics of head or of its nearest ancestor that has any. It returns nil if
-// rows were removed since that snapshot, or if the statistics lack a column. Without new rows their file would be
-// kept as it is, so it must not describe a dropped column either.
+// findReusable returns existing statistics that save reading all data files: those of head, or of its nearest ancestor
+// that has any. It returns nil if there are none, or if:
+//
+//   - rows were removed since that snapshot, because a sketch cannot forget values;
+//   - they lack a selected column in its current type; or
+//   - they describe a dropped column and no rows were added since, because their file would be attached unchanged.
 func (p *plan) findReusable(meta table.Metadata, head *table.Snapshot) *reusableStatistics {
 	for snap, rowsAdded := range history.RowPreservingAncestry(meta, head) {
 		for file := range meta.Statistics() {
@@ -172,6 +182,7 @@ func (p *plan) findReusable(meta table.Metadata, head *table.Snapshot) *reusable
 	return nil
 }
 
+// hasDroppedColumn reports whether file has statistics for a column that is not in sc.
 func hasDroppedColumn(sc *iceberg.Schema, file table.StatisticsFile) bool {
 	for _, blob := range file.BlobMetadata {
 		for _, id := range blob.Fields {
@@ -183,8 +194,8 @@ func hasDroppedColumn(sc *iceberg.Schema, file table.StatisticsFile) bool {
 	return false
 }
 
-// coversAllColumns reports whether file has a sketch for every selected column in its current type.
-// Sketches cannot be reused after type promotion.
+// coversAllColumns reports whether file, the statistics of snap, has a sketch for every selected column in its current
+// type. A sketch that was computed before a type promotion cannot be reused.
 func (p *plan) coversAllColumns(meta table.Metadata, snap *table.Snapshot, file table.StatisticsFile) bool {
 	var snapSchema *iceberg.Schema
 	for _, sc := range meta.Schemas() {

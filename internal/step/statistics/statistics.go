@@ -28,7 +28,8 @@ type Options struct {
 	Progress     func(done, total int)
 }
 
-// Run computes and commits the statistics of main.
+// Run computes the statistics that the current snapshot of main lacks, and commits them. It works on main even if tbl
+// is a view of another branch.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.Memory = cmp.Or(o.Memory, 1<<30)
 	tbl = branchview.Main(tbl)
@@ -37,7 +38,10 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return committer.End(ctx, run(ctx, committer, tbl, o))
 }
 
+// run plans which statistics tbl's current snapshot lacks, computes them and commits them. It sets the step's status in
+// committer.
 func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o Options) error {
+	// The metadata alone shows whether there is work, so a table with current statistics costs no further reads.
 	if tbl.CurrentSnapshot() == nil {
 		return committer.Conclude(outcome.NothingToDo, result.NoSnapshot)
 	}
@@ -56,6 +60,7 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o O
 		return committer.Conclude(outcome.NothingToDo, result.StatisticsCurrent)
 	}
 
+	// Stop before the expensive reading if the result could not be committed, or if the table is broken.
 	if err := committer.CheckWritable(ctx, tbl); err != nil {
 		return err
 	}
@@ -74,7 +79,8 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o O
 		return committer.Conclude(outcome.Planned, result.StatisticsPlanned)
 	}
 
-	// Read the files without the claim.
+	// Read the files without the claim. They are immutable, so concurrent commits cannot change the result for this
+	// snapshot.
 	a := &attachment{committer: committer, plan: p, file: p.existing}
 	if p.readsFiles {
 		columns, counts, err := stats.Read(ctx, tbl, p.files, p.fields, stats.Options{InitialSketches: p.sketches, Memory: o.Memory, Progress: o.Progress})
@@ -100,6 +106,8 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o O
 	return a.commit(ctx)
 }
 
+// reportColumns sets the path of file in rep, and lists each of fields with its number of distinct values, if file has
+// one.
 func reportColumns(rep *result.Statistics, fields []iceberg.NestedField, file table.StatisticsFile) {
 	rep.Path = file.StatisticsPath
 	rep.Columns = make([]result.StatisticsColumn, len(fields))
