@@ -57,9 +57,9 @@ type Config struct {
 	// validation, as ColdFront's writers do. While a round works, it then yields to a waiting writer at once,
 	// regardless of MaxHold. Compactions also watch for late deletes; see Rewrite.
 	StaleWriters bool
-	// AwaitsPublishing postpones the step, with an UnpublishedError, while a commit to main would keep a
+	// WaitsForPublish postpones the step, with an UnpublishedError, while a commit to main would keep a
 	// write-audit-publish job from publishing its branch or staged snapshot. Scheduled runs set it.
-	AwaitsPublishing bool
+	WaitsForPublish bool
 
 	// MaxHold is how long a round holds the claim before it yields to a waiting writer. 0 means that the round keeps
 	// the claim throughout.
@@ -98,14 +98,14 @@ type Committer struct {
 	identity catalog.Identity // detects that another table has taken the name
 	started  time.Time
 
-	retries        retryBudget
-	countedRounds  int   // rounds that count toward Config.MaxRounds
-	isFollowing    bool  // a committed rewrite is watching for late deletes; see followWriters
-	hasRun         bool  // Run has reached its first round
-	allowsOvertime bool  // the next round may start although the step's time is up
-	isOvertime     bool  // such a round has started
-	skipStatistics bool  // new snapshots do not inherit the table's statistics
-	conclusion     error // the error that Result.Code explains; see ConcludeWithError
+	retries               retryBudget
+	countedRounds         int   // rounds that count toward Config.MaxRounds
+	isWatchingLateDeletes bool  // a committed rewrite is watching for late deletes; see watchLateDeletes
+	hasRun                bool  // Run has reached its first round
+	allowsOvertime        bool  // the next round may start although the step's time is up
+	isOvertime            bool  // such a round has started
+	skipStatistics        bool  // new snapshots do not inherit the table's statistics
+	conclusion            error // the error that Result.Code explains; see ConcludeWithError
 }
 
 // Begin returns the committer for the named step. The step works on main, unless tbl is a view of another branch (see

@@ -57,8 +57,8 @@ func (t *transaction) yieldToStaleWriters() error {
 	return ErrYielded
 }
 
-// followWriters repairs late deletes after a rewrite has committed. A late delete comes from a writer that read the
-// table before the commit, and names a data file that the rewrite has replaced. For a few seconds, followWriters queues
+// watchLateDeletes repairs late deletes after a rewrite has committed. A late delete comes from a writer that read the
+// table before the commit, and names a data file that the rewrite has replaced. For a few seconds, watchLateDeletes queues
 // for the claim behind each writer, and commits that writer's deletes against the new files. It holds the claim while
 // it watches for writers, so that it is next in the queue.
 //
@@ -74,11 +74,11 @@ func (t *transaction) yieldToStaleWriters() error {
 //
 // The error wraps ErrBroken if a late delete could not be rebased. After a crash, the deletes stay lost, and the next
 // run reports them.
-func (t *transaction) followWriters(ctx context.Context, work Rewrite) error {
+func (t *transaction) watchLateDeletes(ctx context.Context, work Rewrite) error {
 	c := t.committer
 	c.retries.reset()
-	c.isFollowing = true
-	defer func() { c.isFollowing = false }()
+	c.isWatchingLateDeletes = true
+	defer func() { c.isWatchingLateDeletes = false }()
 
 	// No later run could rebase the deletes, so a signal leaves time to finish.
 	ctx, cancel := cancelLater(context.WithoutCancel(ctx), ctx, 2*maxWriterDelay)

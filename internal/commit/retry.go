@@ -86,7 +86,7 @@ func (c *Committer) checkLag(ctx context.Context, cause error) error {
 
 	// No later run could rebase late deletes, so that work ignores the deadline, and its error has no limitation.
 	hasAttempts := c.retries.attempts+1 < c.retries.maxAttempts
-	if hasAttempts && (c.isFollowing || c.CheckTime(ctx) == nil) {
+	if hasAttempts && (c.isWatchingLateDeletes || c.CheckTime(ctx) == nil) {
 		return nil
 	}
 	class := outcome.ErrSkipped
@@ -94,7 +94,7 @@ func (c *Committer) checkLag(ctx context.Context, cause error) error {
 		class = outcome.ErrPartial
 	}
 	err := fmt.Errorf("%s, so no change is safe; find out why replication between the nodes lags by over five seconds: %w", cause.Error(), class)
-	if c.isFollowing {
+	if c.isWatchingLateDeletes {
 		return err
 	}
 	return outcome.WithLimitation(outcome.LimitationReplicationLag, err)

@@ -149,7 +149,7 @@ func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.C
 	t := &transaction{round: r, committer: r.committer, sampled: map[string]bool{}}
 	err := r.commit(ctx, t, scope, prepare)
 	if work := t.exposedRewrite(); work != nil && t.applied != nil {
-		err = t.followWriters(ctx, work)
+		err = t.watchLateDeletes(ctx, work)
 	}
 	t.cleanUp(ctx)
 	return err
@@ -185,7 +185,7 @@ func (r *Round) end() {
 
 	// A wait that timed out, or a hold that only watched for writers, is not listed as a round. Its time still counts.
 	step := &r.committer.Result
-	if r.Result.Attempts > 0 || (r.holds > 0 && !r.committer.isFollowing) {
+	if r.Result.Attempts > 0 || (r.holds > 0 && !r.committer.isWatchingLateDeletes) {
 		step.AddRound(r.Result)
 	} else {
 		step.ClaimWait += r.Result.ClaimWait

@@ -90,7 +90,7 @@ func (c *Committer) afterRound(ctx context.Context, n int, err error) error {
 		c.Result.Notes = append(c.Result.Notes, fmt.Sprintf("round %d was discarded: %v", n, err))
 	case err != nil && !errors.Is(err, ErrYielded):
 		return err
-	case c.nextRound() > n && !c.isFollowing:
+	case c.nextRound() > n && !c.isWatchingLateDeletes:
 		c.countedRounds++
 	}
 

@@ -51,12 +51,12 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 		return req, v, err
 	}
 
-	// Verify the claim as late as possible. Only the precheck follows, and it is bounded by the claim's deadline.
+	// Verify the claim as late as possible. Only checkBeforeSend follows, and it is bounded by the claim's deadline.
 	deadline, err := t.verifyClaim(ctx)
 	if err != nil {
 		return req, v, err
 	}
-	if v.current, err = t.precheck(ctx, deadline); err != nil {
+	if v.current, err = t.checkBeforeSend(ctx, deadline); err != nil {
 		return req, v, err
 	}
 
@@ -101,11 +101,11 @@ func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, e
 		t.committer.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
 }
 
-// precheck reloads the table and calls Prechecker.Precheck, if the request's Change implements it. It must finish by
-// the deadline. If the error wraps ErrConflict, precheck also returns the reloaded table, on which the caller rebases.
+// checkBeforeSend reloads the table and calls SendChecker.CheckBeforeSend, if the request's Change implements it. It must finish by
+// the deadline. If the error wraps ErrConflict, it also returns the reloaded table, on which the caller rebases.
 // Otherwise the table is nil.
-func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.Table, error) {
-	checker, ok := t.request.change.(Prechecker)
+func (t *transaction) checkBeforeSend(ctx context.Context, deadline time.Time) (*table.Table, error) {
+	checker, ok := t.request.change.(SendChecker)
 	if !ok {
 		return nil, nil
 	}
@@ -114,7 +114,7 @@ func (t *transaction) precheck(ctx context.Context, deadline time.Time) (*table.
 	defer cancel()
 	current, err := t.reloadDuringHold(ctx)
 	if err == nil {
-		err = checker.Precheck(t.base, current)
+		err = checker.CheckBeforeSend(t.base, current)
 	}
 	if err != nil {
 		err = fmt.Errorf("check %s before commit: %w", t.committer.Name(), err)

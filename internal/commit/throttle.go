@@ -21,7 +21,7 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 		c.Log.Warn().Err(response).Msg("commit was throttled")
 		allowed := r.awaitRetry(ctx, response)
 
-		switch err := t.settle(ctx); {
+		switch err := t.reloadAfterThrottling(ctx); {
 		case t.applied != nil:
 			return nil
 		case err != nil && !errors.Is(err, outcome.ErrSkipped) && allowed && ctx.Err() == nil:
@@ -38,10 +38,10 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 	}
 }
 
-// settle reloads the table once, to find out whether a throttled request was applied. If so, it sets t.applied.
+// reloadAfterThrottling reloads the table once, to find out whether a throttled request was applied. If so, it sets t.applied.
 // Otherwise the reloaded table becomes the base of the next attempt. It ignores the cancellation of ctx, because the
 // outcome matters even to a step that is stopping.
-func (t *transaction) settle(ctx context.Context) error {
+func (t *transaction) reloadAfterThrottling(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.committer.cfg.ResolveTimeout)
 	defer cancel()
 

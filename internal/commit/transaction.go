@@ -160,7 +160,7 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 		if err := r.Files.Flush(); err != nil {
 			return err
 		}
-		if err := r.acquire(t.work != nil || c.isFollowing); err != nil {
+		if err := r.acquire(t.work != nil || c.isWatchingLateDeletes); err != nil {
 			return err
 		}
 	}

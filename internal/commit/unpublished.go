@@ -40,10 +40,10 @@ func (e *UnpublishedError) Error() string { return e.reason + ": " + outcome.Err
 // Unwrap returns ErrSkipped.
 func (e *UnpublishedError) Unwrap() error { return outcome.ErrSkipped }
 
-// checkPublished returns an *UnpublishedError if Config.AwaitsPublishing is set and a commit would make a
+// checkPublished returns an *UnpublishedError if Config.WaitsForPublish is set and a commit would make a
 // write-audit-publish job fail. The repair of late deletes is exempt, because no later run could do that work.
 func (c *Committer) checkPublished(tbl *table.Table) error {
-	if !c.cfg.AwaitsPublishing || c.isFollowing {
+	if !c.cfg.WaitsForPublish || c.isWatchingLateDeletes {
 		return nil
 	}
 	return CheckPublished(tbl)

@@ -96,12 +96,12 @@ type Change interface {
 	KeptFiles() string
 }
 
-// Prechecker is implemented by a Change that needs a check just before its request is sent, because the request's
+// SendChecker is implemented by a Change that needs a check just before its request is sent, because the request's
 // requirements cannot express the condition. For example, an expiration cannot assert that no branch or tag was added.
-type Prechecker interface {
-	// Precheck runs just before the request is sent, and an error keeps the request from being sent. base is the
+type SendChecker interface {
+	// CheckBeforeSend runs just before the request is sent, and an error keeps the request from being sent. base is the
 	// version that the request was staged on, and current was just loaded. After ErrConflict, the work is rebased.
-	Precheck(base, current *table.Table) error
+	CheckBeforeSend(base, current *table.Table) error
 }
 
 // Request is a staged commit together with the table version that it is based on.

@@ -25,7 +25,7 @@ func (c *Committer) CheckCommittable(ctx context.Context, tbl *table.Table) erro
 // CheckWritable checks whether a step may write files and commit them to tbl. It returns ErrSkipped in these cases:
 //
 //   - The catalog cannot commit to tbl; see CheckCommittable.
-//   - Config.AwaitsPublishing is set, and a commit would make a write-audit-publish job fail.
+//   - Config.WaitsForPublish is set, and a commit would make a write-audit-publish job fail.
 //   - The catalog's server returns the wrong field IDs, with which new files would be written.
 //   - Something other than this catalog entry controls the table.
 func (c *Committer) CheckWritable(ctx context.Context, tbl *table.Table) error {

@@ -112,7 +112,7 @@ func (r *Rewriter) checkGroups(ctx context.Context, tbl *table.Table, planned *p
 	}
 
 	// Without Options.Verify, only manifest entries are compared. A contradiction may be the fault of an input's
-	// metrics, so the values decide. This stage comes last because it needs the lostRows that checkRowCount sets.
+	// metrics, so the values decide. This stage comes last because it needs the hasDeletedRows that checkRowCount sets.
 	suspicious, err := findSuspicious(ctx, tbl, planned, results)
 	if err != nil {
 		return fmt.Errorf("read the metrics of the inputs: %w", err)
@@ -141,13 +141,13 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 
 	// The manifest has the count of a deletion vector, so the vector is read only if its positions are needed.
 	var toRead []snapshot.File
-	res.lostRows = make(map[string]bool)
+	res.hasDeletedRows = make(map[string]bool)
 	needsAll := r.opts.Verify || hasEqualityDeletes(res.Group)
 	for _, f := range res.Group.Files {
 		in += f.Data.Count()
 		if f.Applied.Vector != nil && !needsAll {
 			deleted += f.Applied.Vector.File.Count()
-			res.lostRows[f.Data.FilePath()] = true
+			res.hasDeletedRows[f.Data.FilePath()] = true
 		} else {
 			toRead = append(toRead, f)
 		}
@@ -157,7 +157,7 @@ func (r *Rewriter) checkRowCount(ctx context.Context, a auditor, res *Result) (r
 	}
 	for path, m := range rows {
 		deleted += m.Count
-		res.lostRows[path] = m.Count > 0
+		res.hasDeletedRows[path] = m.Count > 0
 	}
 	if in-deleted != out {
 		return nil, fmt.Errorf("%w: %d rows in, %d deleted by independent count, %d out", outcome.ErrIntegrity, in, deleted, out)

@@ -16,13 +16,13 @@ const (
 	minFragmentDictionaryPercent = 10
 )
 
-// heldFragments buffers consecutive output row groups that turned out too small, called fragments, so that they can be
+// fragmentBuffer buffers consecutive output row groups that turned out too small, called fragments, so that they can be
 // merged into one row group before they are written.
 //
 // Fragments arise when rows fill the memory for a row group but shrink a lot when they are encoded. That happens to
 // values that gain a dictionary, and to wide tables, whose decoded rows and parsed footers can be a hundred times
 // larger than their pages.
-type heldFragments struct {
+type fragmentBuffer struct {
 	limits   rowGroupLimits
 	maxBytes int64 // memory for the fragments
 
@@ -32,33 +32,33 @@ type heldFragments struct {
 
 // accepts reports whether an encoded row group is worth merging with its neighbors. Metadata or dictionaries must take
 // much of its size, and there must be room to merge two row groups like it.
-func (h *heldFragments) accepts(built *splice.Built) bool {
+func (b *fragmentBuffer) accepts(built *splice.Built) bool {
 	isWasteful := built.ChunkBytes() < maxFragmentChunkBytes || 100*built.DictionaryBytes() > minFragmentDictionaryPercent*built.PageBytes
-	return isWasteful && h.allows(2*built.Rows, 2*built.Size)
+	return isWasteful && b.allows(2*built.Rows, 2*built.Size)
 }
 
 // fits reports whether built can join the buffered row groups without exceeding their memory or the preferred length of
 // the merged row group.
-func (h *heldFragments) fits(built *splice.Built) bool {
-	return h.allows(h.rows+built.Rows, h.bytes+built.Size)
+func (b *fragmentBuffer) fits(built *splice.Built) bool {
+	return b.allows(b.rows+built.Rows, b.bytes+built.Size)
 }
 
-// allows reports whether a merged row group with the given totals would fit in h's memory, and have at most the
+// allows reports whether a merged row group with the given totals would fit in b's memory, and have at most the
 // preferred length.
-func (h *heldFragments) allows(rows, bytes int64) bool {
-	return bytes <= h.maxBytes && rows <= h.limits.preferredRows(float64(bytes)/float64(rows))
+func (b *fragmentBuffer) allows(rows, bytes int64) bool {
+	return bytes <= b.maxBytes && rows <= b.limits.preferredRows(float64(bytes)/float64(rows))
 }
 
-func (h *heldFragments) add(built *splice.Built) {
-	h.list = append(h.list, built.Fragment())
-	h.rows += built.Rows
-	h.bytes += built.Size
+func (b *fragmentBuffer) add(built *splice.Built) {
+	b.list = append(b.list, built.Fragment())
+	b.rows += built.Rows
+	b.bytes += built.Size
 }
 
 // take removes and returns all fragments.
-func (h *heldFragments) take() fragments {
-	list := h.list
-	*h = heldFragments{limits: h.limits, maxBytes: h.maxBytes}
+func (b *fragmentBuffer) take() fragments {
+	list := b.list
+	*b = fragmentBuffer{limits: b.limits, maxBytes: b.maxBytes}
 	return list
 }
 

@@ -59,7 +59,7 @@ type inputReader struct {
 	limits      groupMemory
 	rowGroups   rowGroupLimits
 	memory      *parallel.Semaphore           // bytes of loaded inputs
-	isTooCoarse func(splice.RowGroup) bool    // see run.isTooCoarse
+	isTooCoarse func(splice.RowGroup) bool    // see groupWriter.isTooCoarse
 	deleted     map[string]*deletefile.Bitmap // rows to omit, by input path
 
 	copyTarget   string               // a sample output path for CanCopy

@@ -53,7 +53,7 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 // so they do not add up to total.
 type groupMemory struct {
 	ahead     int64 // for input files that are opened before their rows are needed
-	fragments int64 // for heldFragments, which take the place of a large row group being encoded
+	fragments int64 // for fragmentBuffer, which take the place of a large row group being encoded
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // for the inputs of the output row group being assembled
 	page      int64 // the largest input page, decompressed; it leaves no room for another large one

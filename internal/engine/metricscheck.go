@@ -50,7 +50,7 @@ func findSuspicious(ctx context.Context, tbl *table.Table, planned *planner.Plan
 		}
 		checks[i] = newMetricsCheck(fields, res.Outputs)
 		for _, f := range res.Group.Files {
-			if e := planned.Snapshot.ByPath[f.Data.FilePath()]; !res.lostRows[e.Path()] {
+			if e := planned.Snapshot.ByPath[f.Data.FilePath()]; !res.hasDeletedRows[e.Path()] {
 				inputs = append(inputs, e)
 				byInput[e] = checks[i]
 			}

@@ -44,7 +44,7 @@ type outputWriter struct {
 	sizer   *sizer
 	limits  rowGroupLimits
 	growth  growthLimit
-	held    heldFragments   // small row groups to write before any further rows
+	held    fragmentBuffer  // small row groups to write before any further rows
 	suffix  string          // of file names
 	next    datafile.Output // describes the open or the next file
 

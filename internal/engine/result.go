@@ -44,8 +44,8 @@ type Result struct {
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.
 	dropped map[string]*deletefile.Bitmap
-	// lostRows reports, by input path, whether deletes removed any of the input's rows. Check sets it.
-	lostRows map[string]bool
+	// hasDeletedRows reports, by input path, whether deletes removed any of the input's rows. Check sets it.
+	hasDeletedRows map[string]bool
 	// deletedAtRead and deletedAtRebase hold the input rows that were deleted by position when the
 	// inputs were read, and as of the last rebase.
 	deletedAtRead, deletedAtRebase deletions

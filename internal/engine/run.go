@@ -23,9 +23,9 @@ import (
 	"compactor/internal/planner"
 )
 
-// run holds the state of one attempt to write the outputs of a group. Row groups flow from the reader through pack or
+// groupWriter holds the state of one attempt to write the outputs of a group. Row groups flow from the reader through pack or
 // sort to the queue, which encodes them and passes them to the output writer.
-type run struct {
+type groupWriter struct {
 	attempt
 
 	rewriter *Rewriter
@@ -131,93 +131,93 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	defer release()
 
 	// Set up the reader and the writer, and pass all rows through them.
-	groupRun := &run{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
-	defer groupRun.share.release()
-	if groupRun.order, err = withClusterRanks(ctx, src, groupRun.group, order, memory); err != nil {
+	writer := &groupWriter{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
+	defer writer.share.release()
+	if writer.order, err = withClusterRanks(ctx, src, writer.group, order, memory); err != nil {
 		return err
 	}
-	if err := groupRun.prepare(ctx, src, res.dropped); err != nil {
+	if err := writer.prepare(ctx, src, res.dropped); err != nil {
 		return err
 	}
-	defer groupRun.output.abort()
-	if err := groupRun.write(ctx); err != nil {
+	defer writer.output.abort()
+	if err := writer.write(ctx); err != nil {
 		return err
 	}
 
 	// Record the outputs, and what a rebase needs to find an input row in them.
-	res.Outputs = groupRun.output.files
-	res.Pages = groupRun.output.pages
-	res.NotCopied = groupRun.reader.notCopied
-	res.ordered = !groupRun.isSorted()
-	res.permutation = groupRun.permutation.finish()
-	return res.tallyOutputs(groupRun.tbl, src.Files.Started(), groupRun.output.sizer.rowsDone)
+	res.Outputs = writer.output.files
+	res.Pages = writer.output.pages
+	res.NotCopied = writer.reader.notCopied
+	res.ordered = !writer.isSorted()
+	res.permutation = writer.permutation.finish()
+	return res.tallyOutputs(writer.tbl, src.Files.Started(), writer.output.sizer.rowsDone)
 }
 
-func (r *run) isSorted() bool { return len(r.order.Keys) > 0 }
+func (w *groupWriter) isSorted() bool { return len(w.order.Keys) > 0 }
 
 // preferredRows returns the number of rows that the next output row group should not exceed, given the current estimate
 // of a row's size.
-func (r *run) preferredRows() int64 {
-	return r.limits.preferredRows(r.queue.forecast.sizer.bytesPerRow)
+func (w *groupWriter) preferredRows() int64 {
+	return w.limits.preferredRows(w.queue.forecast.sizer.bytesPerRow)
 }
 
-// prepare sets up the reader and the writer of r. deleted has the rows to omit, by input path. It is nil for a group
+// prepare sets up the reader and the writer of w. deleted has the rows to omit, by input path. It is nil for a group
 // without equality deletes, and prepare then reads the position deletes itself.
-func (r *run) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
-	stored, opts, err := r.rewriter.settings.get(r.tbl, r.group)
+func (w *groupWriter) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
+	stored, opts, err := w.rewriter.settings.get(w.tbl, w.group)
 	if err != nil {
 		return err
 	}
-	r.stored = stored
+	w.stored = stored
 
 	// Complete the table's writer options.
 	opts.Column.Buffers = &column.Buffers{}
-	opts.Column.MaxInputPageBytes = r.memory.page
-	opts.Column.PageMemory = r.share.pages
-	opts.Workers = r.share.workers
-	opts.CopyMode = cmp.Or(r.rewriter.opts.ServerSideCopy, splice.CopyAuto)
-	opts.BeforeChunk = r.rewriter.faults.BeforeChunk
-	opts.Column.Recompress = r.rewriter.opts.Recompress && r.tbl.Properties()[property.CompressionLevelKey] != ""
-	r.opts = opts
+	opts.Column.MaxInputPageBytes = w.memory.page
+	opts.Column.PageMemory = w.share.pages
+	opts.Workers = w.share.workers
+	opts.CopyMode = cmp.Or(w.rewriter.opts.ServerSideCopy, splice.CopyAuto)
+	opts.BeforeChunk = w.rewriter.faults.BeforeChunk
+	opts.Column.Recompress = w.rewriter.opts.Recompress && w.tbl.Properties()[property.CompressionLevelKey] != ""
+	w.opts = opts
 
 	storage, err := src.Open(ctx)
 	if err != nil {
 		return err
 	}
 	if deleted == nil {
-		if deleted, err = readDeletedRows(ctx, storage, r.group.Files, writerDeletes); err != nil {
+		if deleted, err = readDeletedRows(ctx, storage, w.group.Files, writerDeletes); err != nil {
 			return err
 		}
 	}
 
 	// Create the writer and the reader. Both need the deleted rows: the writer to estimate sizes, and the reader to
 	// omit them.
-	r.limits = newRowGroupLimits(r.tbl, r.group, r.memory.output)
-	r.output = newOutputWriter(r.tbl, r.group, storage, newSizer(r.tbl, r.group, deleted))
-	r.output.onAppend = r.reportWritten
-	r.output.limits = r.limits
-	r.output.held = heldFragments{limits: r.limits, maxBytes: r.memory.fragments}
-	r.reader = newInputReader(storage, datafile.NewReader(r.tbl, storage, stored), r.share)
-	r.reader.deleted = deleted
-	r.reader.rowGroups = r.limits
-	r.reader.isTooCoarse = r.isTooCoarse
-	r.reader.files.Options = r.opts.Column
+	w.limits = newRowGroupLimits(w.tbl, w.group, w.memory.output)
+	w.output = newOutputWriter(w.tbl, w.group, storage, newSizer(w.tbl, w.group, deleted))
+	w.output.onAppend = w.reportWritten
+	w.output.limits = w.limits
+	w.output.held = fragmentBuffer{limits: w.limits, maxBytes: w.memory.fragments}
+	w.reader = newInputReader(storage, datafile.NewReader(w.tbl, storage, stored), w.share)
+	w.reader.deleted = deleted
+	w.reader.rowGroups = w.limits
+	w.reader.isTooCoarse = w.isTooCoarse
+	w.reader.files.Options = w.opts.Column
 
 	// Decide what the output schema adopts from the inputs, so that their pages can be spliced.
-	keep := schema.Keep{Required: !r.mixesNullability}
-	if property.Bool(r.tbl.Properties(), table.ParquetShredVariantsKey, false) {
-		if keep.Shredding, err = r.reader.chooseShredding(ctx, r.group.Files); err != nil {
+	keep := schema.Keep{Required: !w.mixesNullability}
+	if property.Bool(w.tbl.Properties(), table.ParquetShredVariantsKey, false) {
+		if keep.Shredding, err = w.reader.chooseShredding(ctx, w.group.Files); err != nil {
 			return err
 		}
 	}
-	r.reader.files.Keep(keep)
+	w.reader.files.Keep(keep)
 
 	// Only bin-packing can copy row groups server-side, and only a sort has a permutation to record.
 	switch {
-	case !r.isSorted():
-		return r.prepareCopies()
-	case !planner.NeedsFanout(r.tbl, r.group): // Deletes of the old partition cannot follow rows to a new one.
-		r.permutation = r.rewriter.permutations.newPermutation(r.group.Rows)
+	case !w.isSorted():
+		return w.prepareCopies()
+	case !planner.NeedsFanout(w.tbl, w.group): // Deletes of the old partition cannot follow rows to a new one.
+		w.permutation = w.rewriter.permutations.newPermutation(w.group.Rows)
 	}
 	return nil
 }
@@ -234,46 +234,46 @@ const (
 // prepareCopies lets the reader select row groups for server-side copies, if the group has a large file and the
 // options, the table and the object store allow copies. If one of those three rules them out, it records the reason for
 // Result.NotCopied, unless copies are turned off.
-func (r *run) prepareCopies() error {
+func (w *groupWriter) prepareCopies() error {
 	isLarge := func(f snapshot.File) bool {
-		return f.Data.FileSizeBytes() > maxWholeFetchBytes || r.opts.CopyMode == splice.CopyAlways
+		return f.Data.FileSizeBytes() > maxWholeFetchBytes || w.opts.CopyMode == splice.CopyAlways
 	}
-	first := slices.IndexFunc(r.group.Files, isLarge)
+	first := slices.IndexFunc(w.group.Files, isLarge)
 	switch {
-	case first < 0, r.opts.CopyMode == splice.CopyNever:
+	case first < 0, w.opts.CopyMode == splice.CopyNever:
 		return nil
-	case r.rewriter.opts.Recompress: // Only the pages show whether they can be improved.
-		r.reader.countNotCopied(ruleRecompress)
+	case w.rewriter.opts.Recompress: // Only the pages show whether they can be improved.
+		w.reader.countNotCopied(ruleRecompress)
 		return nil
-	case !r.limits.isAuto:
-		r.reader.countNotCopied(ruleRowGroupSize)
+	case !w.limits.isAuto:
+		w.reader.countNotCopied(ruleRowGroupSize)
 		return nil
-	case r.reader.ranges == nil:
-		r.reader.countNotCopied(ruleCopyUnsupported)
+	case w.reader.ranges == nil:
+		w.reader.countNotCopied(ruleCopyUnsupported)
 		return nil
 	}
 
-	to, err := r.output.nextPath()
+	to, err := w.output.nextPath()
 	if err != nil {
 		return err
 	}
-	if err := r.reader.ranges.CanCopy(r.group.Files[first].Data.FilePath(), to); err != nil {
-		r.rewriter.opts.Logger.Debug().Err(err).Str("group", r.group.ID).Msg("server-side copy is unavailable")
-		r.reader.countNotCopied(ruleCopyUnsupported)
+	if err := w.reader.ranges.CanCopy(w.group.Files[first].Data.FilePath(), to); err != nil {
+		w.rewriter.opts.Logger.Debug().Err(err).Str("group", w.group.ID).Msg("server-side copy is unavailable")
+		w.reader.countNotCopied(ruleCopyUnsupported)
 		return nil
 	}
 
-	r.reader.copyOptions = &r.opts
-	r.reader.copyTarget = to
+	w.reader.copyOptions = &w.opts
+	w.reader.copyTarget = to
 	return nil
 }
 
 // write reads all inputs of the group and writes its output files. One goroutine reads row groups ahead, and another
 // packs or sorts them and queues them for encoding. The first error stops both.
-func (r *run) write(ctx context.Context) error {
+func (w *groupWriter) write(ctx context.Context) error {
 	rowGroups := make(chan inputRowGroup)
 	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error { return r.reader.run(ctx, r.group.Files, rowGroups) })
+	work.Go(func() error { return w.reader.run(ctx, w.group.Files, rowGroups) })
 	work.Go(func() (err error) {
 		defer parallel.Recover(&err)
 		rg, ok := <-rowGroups
@@ -282,18 +282,18 @@ func (r *run) write(ctx context.Context) error {
 		}
 
 		// The first row group has determined the output schema.
-		geospatial, err := datafile.GeospatialMetadata(r.tbl, r.stored, r.reader.columns)
+		geospatial, err := datafile.GeospatialMetadata(w.tbl, w.stored, w.reader.columns)
 		if err != nil {
 			return err
 		}
 
-		opts := r.reader.withSharedEncodings(r.opts) // The reader is using the original.
+		opts := w.reader.withSharedEncodings(w.opts) // The reader is using the original.
 		opts.KeyValues = slices.Concat(opts.KeyValues, geospatial)
-		opts.SortingColumns = datafile.SortingColumns(r.group.Sorting, r.reader.columns)
-		newBuilder := func() *splice.Builder { return splice.NewBuilder(r.reader.columns, *opts) }
-		r.output.builder = newBuilder()
-		r.queue = &outputQueue{
-			output: r.output, share: r.share, work: work, newBuilder: newBuilder, measuresFirst: r.needsMeasurement(), forecast: r.output.position(),
+		opts.SortingColumns = datafile.SortingColumns(w.group.Sorting, w.reader.columns)
+		newBuilder := func() *splice.Builder { return splice.NewBuilder(w.reader.columns, *opts) }
+		w.output.builder = newBuilder()
+		w.queue = &outputQueue{
+			output: w.output, share: w.share, work: work, newBuilder: newBuilder, measuresFirst: w.needsMeasurement(), forecast: w.output.position(),
 		}
 
 		// Iterate over the row groups, starting with the one already received, and count each toward the growth limit.
@@ -301,21 +301,21 @@ func (r *run) write(ctx context.Context) error {
 			for ; ok; rg, ok = <-rowGroups {
 				next := rg
 				rg = inputRowGroup{} // Its bytes must be collectable while the reader loads the next row group.
-				r.output.growth.addInput(next.RowGroup, opts)
+				w.output.growth.addInput(next.RowGroup, opts)
 				if !yield(next) {
 					return
 				}
 			}
 		}
 
-		arrange := r.pack
-		if r.isSorted() {
-			arrange = r.sort
+		arrange := w.pack
+		if w.isSorted() {
+			arrange = w.sort
 		}
 		if err := arrange(ctx, all); err != nil {
 			return err
 		}
-		return r.queue.drain(ctx, func() error { return r.output.finish(ctx) })
+		return w.queue.drain(ctx, func() error { return w.output.finish(ctx) })
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }
@@ -324,17 +324,17 @@ func (r *run) write(ctx context.Context) error {
 // because the size of the inputs is too poor an estimate. That has two causes. Without compression or dictionaries, row
 // groups may grow far beyond the memory planned for them. And a file with only a few row groups cannot make up for a
 // misjudged one.
-func (r *run) needsMeasurement() bool {
-	mayExpand := r.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(r.tbl.Properties())
-	hasFewPerFile := r.group.Outputs > 1 && r.limits.bytes > r.group.Target().Size/4
+func (w *groupWriter) needsMeasurement() bool {
+	mayExpand := w.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(w.tbl.Properties())
+	hasFewPerFile := w.group.Outputs > 1 && w.limits.bytes > w.group.Target().Size/4
 	return mayExpand || hasFewPerFile
 }
 
-// takePending removes and returns the pending row groups. The caller must release their cost from r.share.inputs.
-func (r *run) takePending() pendingInputs {
-	pending := r.pending
-	r.pending = pendingInputs{}
-	if hook := r.rewriter.faults.BeforeRowGroup; hook != nil && len(pending.rowGroups) > 0 {
+// takePending removes and returns the pending row groups. The caller must release their cost from w.share.inputs.
+func (w *groupWriter) takePending() pendingInputs {
+	pending := w.pending
+	w.pending = pendingInputs{}
+	if hook := w.rewriter.faults.BeforeRowGroup; hook != nil && len(pending.rowGroups) > 0 {
 		pending.rowGroups = hook(pending.rowGroups)
 	}
 	return pending
@@ -342,17 +342,17 @@ func (r *run) takePending() pendingInputs {
 
 // reportWritten reports the group's progress once the given number of rows has been written. In a sort, reading the
 // inputs counts as the first half of the progress, and writing as the second.
-func (r *run) reportWritten(rows int64) {
-	if r.isSorted() {
-		rows = (r.output.sizer.rowsTotal + rows) / 2
+func (w *groupWriter) reportWritten(rows int64) {
+	if w.isSorted() {
+		rows = (w.output.sizer.rowsTotal + rows) / 2
 	}
-	r.reportProgress(rows)
+	w.reportProgress(rows)
 }
 
 // reportProgress tells Options.Progress, if it is set, that done of the group's live rows have been processed.
-func (r *run) reportProgress(done int64) {
-	g, total := r.group, r.output.sizer.rowsTotal
-	if report := r.rewriter.opts.Progress; report != nil {
+func (w *groupWriter) reportProgress(done int64) {
+	g, total := w.group, w.output.sizer.rowsTotal
+	if report := w.rewriter.opts.Progress; report != nil {
 		report(Progress{Group: g.ID, RowsDone: done, RowsTotal: total, BytesDone: int64(float64(g.Bytes) * planner.Ratio(done, total)), Bytes: g.Bytes})
 	}
 }

@@ -9,67 +9,67 @@ import (
 
 // pack bin-packs a group: it combines the input row groups into output row groups and files, and keeps the order of the
 // rows.
-func (r *run) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
+func (w *groupWriter) pack(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
 	for rg := range rowGroups {
-		if err := r.packRowGroup(ctx, rg); err != nil {
+		if err := w.packRowGroup(ctx, rg); err != nil {
 			return err
 		}
 	}
 	if err := context.Cause(ctx); err != nil {
 		return err // The reader failed, or the caller canceled.
 	}
-	return r.flush(ctx, false)
+	return w.flush(ctx, false)
 }
 
 // packRowGroup passes the next input row group to the outputs. It either has the object store copy rg, or adds its rows
 // to the output row group being assembled.
-func (r *run) packRowGroup(ctx context.Context, rg inputRowGroup) error {
+func (w *groupWriter) packRowGroup(ctx context.Context, rg inputRowGroup) error {
 	// Write the pending rows first if a copy must follow them, or if memory has no room for both.
-	if rg.IsCopy() || r.pending.cost+rg.cost > r.memory.output {
-		if err := r.flush(ctx, !rg.IsCopy()); err != nil {
+	if rg.IsCopy() || w.pending.cost+rg.cost > w.memory.output {
+		if err := w.flush(ctx, !rg.IsCopy()); err != nil {
 			return err
 		}
 	}
 	if rg.IsCopy() {
-		return r.queue.drain(ctx, func() error { return r.output.copyRowGroup(ctx, rg.RowGroup) })
+		return w.queue.drain(ctx, func() error { return w.output.copyRowGroup(ctx, rg.RowGroup) })
 	}
 
 	// Divide a row group that exceeds the table's limits or is too coarse for the target file size.
-	maxBytes := r.limits.inputBytes
-	if r.isTooCoarse(rg.RowGroup) {
-		maxBytes = max(1, min(maxBytes, r.group.Target().Size/8))
+	maxBytes := w.limits.inputBytes
+	if w.isTooCoarse(rg.RowGroup) {
+		maxBytes = max(1, min(maxBytes, w.group.Target().Size/8))
 	}
-	for part := range rg.Split(max(divideRoundingUp(rg.StoredRows(), r.limits.rows), divideRoundingUp(rg.Bytes(), maxBytes))) {
-		if err := r.addPart(ctx, part); err != nil {
+	for part := range rg.Split(max(divideRoundingUp(rg.StoredRows(), w.limits.rows), divideRoundingUp(rg.Bytes(), maxBytes))) {
+		if err := w.addPart(ctx, part); err != nil {
 			return err
 		}
 	}
 
 	// The bytes stay in memory until the last part is written. The reader must have room for the next input.
-	r.pending.cost += rg.cost
-	if r.pending.cost > r.memory.reader-r.memory.input {
-		return r.flush(ctx, true)
+	w.pending.cost += rg.cost
+	if w.pending.cost > w.memory.reader-w.memory.input {
+		return w.flush(ctx, true)
 	}
 	return nil
 }
 
 // isTooCoarse reports whether an input row group must be divided so that the output files can have similar sizes. That
 // is the case if it exceeds half the target file size, and the group has several outputs.
-func (r *run) isTooCoarse(rg splice.RowGroup) bool {
-	return rg.Bytes() > r.group.Target().Size/2 && r.group.Outputs > 1
+func (w *groupWriter) isTooCoarse(rg splice.RowGroup) bool {
+	return rg.Bytes() > w.group.Target().Size/2 && w.group.Outputs > 1
 }
 
 // addPart adds rg, an input row group or a part of one, to the output row group being assembled. If that row group is
 // complete without rg, addPart first writes it, and closes the file if that is full.
-func (r *run) addPart(ctx context.Context, rg splice.RowGroup) error {
-	pending := &r.pending
-	exceedsLimit := pending.rows+rg.Rows() > r.limits.rows || pending.bytes+rg.Bytes() > r.limits.bytes || pending.metadata > r.memory.output
-	endsFile := r.queue.forecast.isFull(pending.rows, rg.Rows())
-	if exceedsLimit || endsFile || (r.limits.isAuto && r.hasPreferredSize(rg.Rows())) {
-		if err := r.flush(ctx, !endsFile); err != nil {
+func (w *groupWriter) addPart(ctx context.Context, rg splice.RowGroup) error {
+	pending := &w.pending
+	exceedsLimit := pending.rows+rg.Rows() > w.limits.rows || pending.bytes+rg.Bytes() > w.limits.bytes || pending.metadata > w.memory.output
+	endsFile := w.queue.forecast.isFull(pending.rows, rg.Rows())
+	if exceedsLimit || endsFile || (w.limits.isAuto && w.hasPreferredSize(rg.Rows())) {
+		if err := w.flush(ctx, !endsFile); err != nil {
 			return err
 		}
-		if err := r.queue.closeIfFull(ctx, rg.Rows()); err != nil {
+		if err := w.queue.closeIfFull(ctx, rg.Rows()); err != nil {
 			return err
 		}
 	}
@@ -84,27 +84,27 @@ func (r *run) addPart(ctx context.Context, rg splice.RowGroup) error {
 // For example, the file has room for 250,000 more rows, including the pending ones, and the preferred limit is 100,000.
 // Three equal row groups would have 83,334 rows. With 80,000 rows pending, 3,000 more still join them, but 10,000 start
 // a new row group.
-func (r *run) hasPreferredSize(next int64) bool {
-	limit := r.preferredRows()
-	rows := r.pending.rows
-	left := min(r.queue.forecast.rowsLeft(), r.queue.forecast.rowsLeftInFile())
+func (w *groupWriter) hasPreferredSize(next int64) bool {
+	limit := w.preferredRows()
+	rows := w.pending.rows
+	left := min(w.queue.forecast.rowsLeft(), w.queue.forecast.rowsLeftInFile())
 	return min(rows, left-rows) > limit/2 && rows+next > evenPart(left, limit)
 }
 
 // flush queues the pending input row groups to be written as one output row group. The writer splits it if the
 // dictionaries or the file's size require that. isCutShort means that the row group ends only because of a limit or an
 // estimate, so that the writer may merge it with the next if it turns out small.
-func (r *run) flush(ctx context.Context, isCutShort bool) error {
-	p := r.takePending()
+func (w *groupWriter) flush(ctx context.Context, isCutShort bool) error {
+	p := w.takePending()
 	cost := p.cost
-	release := func() { r.share.inputs.Release(cost) }
+	release := func() { w.share.inputs.Release(cost) }
 	if len(p.rowGroups) == 0 {
 		release()
 		return nil
 	}
 
-	bytes := max(p.bytes, p.metadata, int64(float64(p.rows)*r.queue.forecast.sizer.bytesPerRow))
-	return r.queue.write(ctx, queuedRows{rows: concatenation(p.rowGroups), count: p.rows, bytes: bytes, isCutShort: isCutShort, release: release})
+	bytes := max(p.bytes, p.metadata, int64(float64(p.rows)*w.queue.forecast.sizer.bytesPerRow))
+	return w.queue.write(ctx, queuedRows{rows: concatenation(p.rowGroups), count: p.rows, bytes: bytes, isCutShort: isCutShort, release: release})
 }
 
 // concatenation is a list of loaded input row groups. It implements rows by splicing them, in order, into one row

@@ -19,32 +19,32 @@ const (
 	sortInputBytes = 4 << 20
 )
 
-// sort reads all input row groups and then writes their rows in r.order, spilling to temporary files if they do not fit
+// sort reads all input row groups and then writes their rows in w.order, spilling to temporary files if they do not fit
 // in memory. After partition evolution, the order starts with the new partition fields, and each partition gets its own
 // outputs.
-func (r *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
-	partitionKeys := len(r.order.Keys) - len(r.group.Sorting.Keys)
-	tempDir := r.rewriter.opts.TempDir
-	sorter, err := splice.NewSorter(r.reader.columns, r.opts, splice.SortOptions{
-		Order: r.order, PartitionKeys: partitionKeys, Rows: r.output.sizer.rowsTotal,
-		Memory: r.memory.sort, InputMemory: r.memory.reader, ExtraMemory: r.share.extraOutputBytes,
-		CreateSpillFile: r.rewriter.opts.TempSpace.TempFiles(tempDir),
+func (w *groupWriter) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
+	partitionKeys := len(w.order.Keys) - len(w.group.Sorting.Keys)
+	tempDir := w.rewriter.opts.TempDir
+	sorter, err := splice.NewSorter(w.reader.columns, w.opts, splice.SortOptions{
+		Order: w.order, PartitionKeys: partitionKeys, Rows: w.output.sizer.rowsTotal,
+		Memory: w.memory.sort, InputMemory: w.memory.reader, ExtraMemory: w.share.extraOutputBytes,
+		CreateSpillFile: w.rewriter.opts.TempSpace.TempFiles(tempDir),
 	})
 	if err != nil {
 		return err
 	}
-	defer r.closeSorter(sorter)
+	defer w.closeSorter(sorter)
 
 	// The sorter asks for the length of each output row group. ready is the number of sorted rows of one partition that
 	// it has at hand. Without spills, these are all remaining rows of the partition, which tells where its files end.
 	batchRows := func(ready int64) int64 {
 		if partitionKeys > 0 && sorter.Spilled().Runs == 0 { // Otherwise more rows of the partition may follow.
-			r.queue.forecast.sizer.rowsEnd = r.queue.forecast.rows() + ready
+			w.queue.forecast.sizer.rowsEnd = w.queue.forecast.rows() + ready
 		}
-		return r.sortedRowGroupRows(ready)
+		return w.sortedRowGroupRows(ready)
 	}
-	if err = r.fillSorter(ctx, sorter, rowGroups); err == nil {
-		err = sorter.Sort(ctx, batchRows, func(batch *splice.Batch) error { return r.writeSorted(ctx, batch) })
+	if err = w.fillSorter(ctx, sorter, rowGroups); err == nil {
+		err = sorter.Sort(ctx, batchRows, func(batch *splice.Batch) error { return w.writeSorted(ctx, batch) })
 	}
 
 	switch {
@@ -58,23 +58,23 @@ func (r *run) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error
 }
 
 // fillSorter adds all row groups to the sorter, releasing their memory as it goes.
-func (r *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
+func (w *groupWriter) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups iter.Seq[inputRowGroup]) error {
 	addPending := func() error {
-		r.share.grow()
-		p := r.takePending()
-		defer r.share.inputs.Release(p.cost)
+		w.share.grow()
+		p := w.takePending()
+		defer w.share.inputs.Release(p.cost)
 		return sorter.Add(ctx, p.rowGroups)
 	}
 	for rg := range rowGroups {
-		r.pending.add(rg.RowGroup)
-		r.pending.cost += rg.cost
-		if !r.hasSortInput() {
+		w.pending.add(rg.RowGroup)
+		w.pending.cost += rg.cost
+		if !w.hasSortInput() {
 			continue
 		}
 		if err := addPending(); err != nil {
 			return err
 		}
-		r.reportProgress(sorter.Rows() / 2)
+		w.reportProgress(sorter.Rows() / 2)
 	}
 
 	if err := context.Cause(ctx); err != nil {
@@ -85,50 +85,50 @@ func (r *run) fillSorter(ctx context.Context, sorter *splice.Sorter, rowGroups i
 
 // hasSortInput reports whether enough input row groups are pending to pass them to the sorter. The threshold grows with
 // the number of workers, but leaves the reader memory to load as much again.
-func (r *run) hasSortInput() bool {
-	pairs := max(1, r.share.workers.Size()/2)
-	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (r.share.inputs.Size()-r.memory.input)/2))
-	return r.pending.rows >= pairs*sortInputRows || r.pending.cost >= maxBytes
+func (w *groupWriter) hasSortInput() bool {
+	pairs := max(1, w.share.workers.Size()/2)
+	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (w.share.inputs.Size()-w.memory.input)/2))
+	return w.pending.rows >= pairs*sortInputRows || w.pending.cost >= maxBytes
 }
 
 // closeSorter logs how much a sorter spilled and deletes its temporary files.
-func (r *run) closeSorter(sorter *splice.Sorter) {
-	log := r.rewriter.opts.Logger
+func (w *groupWriter) closeSorter(sorter *splice.Sorter) {
+	log := w.rewriter.opts.Logger
 	if spilled := sorter.Spilled(); spilled.Runs > 0 {
-		log.Debug().Str("group", r.group.ID).Int("runs", spilled.Runs).Int64("bytes", spilled.Bytes).Msg("sort spilled to temporary files")
+		log.Debug().Str("group", w.group.ID).Int("runs", spilled.Runs).Int64("bytes", spilled.Bytes).Msg("sort spilled to temporary files")
 	}
 	if err := sorter.Close(); err != nil {
-		log.Warn().Err(err).Str("group", r.group.ID).Msg("failed to delete temporary files")
+		log.Warn().Err(err).Str("group", w.group.ID).Msg("failed to delete temporary files")
 	}
 }
 
 // sortedRowGroupRows returns how many rows the next output row group of a sort should have, given the number of sorted
 // rows that are ready. It aims for equal row groups in the rest of the open file.
-func (r *run) sortedRowGroupRows(ready int64) int64 {
-	limit := r.preferredRows()
-	rows := min(ready, max(r.queue.forecast.rowsLeftInFile(), limit/8, 1))
+func (w *groupWriter) sortedRowGroupRows(ready int64) int64 {
+	limit := w.preferredRows()
+	rows := min(ready, max(w.queue.forecast.rowsLeftInFile(), limit/8, 1))
 	return evenPart(rows, limit)
 }
 
 // writeSorted queues a batch of sorted rows to be written as one row group, and records where its rows came from. It
 // starts a new file if the batch begins a new partition, and closes the file if the batch fills it.
-func (r *run) writeSorted(ctx context.Context, batch *splice.Batch) error {
+func (w *groupWriter) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if len(batch.Partition) > 0 {
-		values, rowsEnd := batch.Partition, r.queue.forecast.sizer.rowsEnd
-		if err := r.queue.then(ctx, func() error { return r.output.setPartition(ctx, values, rowsEnd) }); err != nil {
+		values, rowsEnd := batch.Partition, w.queue.forecast.sizer.rowsEnd
+		if err := w.queue.then(ctx, func() error { return w.output.setPartition(ctx, values, rowsEnd) }); err != nil {
 			return err
 		}
 	}
-	r.permutation.record(batch.InputRows)
+	w.permutation.record(batch.InputRows)
 	release := batch.Retain()
-	if hook := r.rewriter.faults.BeforeSortedBatch; hook != nil {
+	if hook := w.rewriter.faults.BeforeSortedBatch; hook != nil {
 		batch = hook(batch)
 	}
-	err := r.queue.write(ctx, queuedRows{rows: sortedRows{batch}, count: batch.Rows(), isCutShort: batch.IsCutShort, release: release})
+	err := w.queue.write(ctx, queuedRows{rows: sortedRows{batch}, count: batch.Rows(), isCutShort: batch.IsCutShort, release: release})
 	if err != nil {
 		return err
 	}
-	return r.queue.closeIfFull(ctx, r.preferredRows()/4)
+	return w.queue.closeIfFull(ctx, w.preferredRows()/4)
 }
 
 // sortedRows is a batch of decoded rows from the sorter. It implements rows by encoding them as one row group.

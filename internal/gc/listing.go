@@ -25,17 +25,17 @@ import (
 // collects the candidates, which are the unreferenced files that are old enough to be orphans. It also collects the
 // signs of other tables in those directories.
 type listing struct {
-	roots             []string          // Directories to list.
-	refs              *references       // The files that the table references.
-	minAge            time.Duration     // See OrphanOptions.OlderThan.
-	cutoff            time.Time         // See OrphanOptions.Cutoff.
-	memoryLimit       int64             // Maximum bytes for candidates; 0 means no limit.
-	partitionPrefixes []string          // Result of hiddenPartitionPrefixes.
-	trashDir          string            // With a trailing slash. Its objects are not counted.
-	rep               *result.Orphans   // Receives the counts.
-	pending           *streams.Pending  // Finds the files that streaming writers may still commit.
-	expiring          result.PathHashes // See OrphanOptions.Expiring.
-	usage             *usageTally       // Nil unless storage usage is measured.
+	roots             []string             // Directories to list.
+	refs              *references          // The files that the table references.
+	minAge            time.Duration        // See OrphanOptions.OlderThan.
+	cutoff            time.Time            // See OrphanOptions.Cutoff.
+	memoryLimit       int64                // Maximum bytes for candidates; 0 means no limit.
+	partitionPrefixes []string             // Result of hiddenPartitionPrefixes.
+	trashDir          string               // With a trailing slash. Its objects are not counted.
+	rep               *result.Orphans      // Receives the counts.
+	pending           *streams.Uncommitted // Finds the files that streaming writers may still commit.
+	expiring          result.PathHashes    // See OrphanOptions.Expiring.
+	usage             *usageTally          // Nil unless storage usage is measured.
 
 	candidates      fileQueue                 // Unreferenced files that are old enough to be orphans.
 	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.

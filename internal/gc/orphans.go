@@ -80,7 +80,7 @@ type OrphanOptions struct {
 }
 
 // Orphans is the plan to delete the files that a table does not reference. A step calls Find to fill the plan, and
-// Stage to copy a chunk of it to the trash. Under the claim, it then calls Recheck and DeleteBatch. It repeats these
+// CopyToTrash to copy a chunk of it to the trash. Under the claim, it then calls Recheck and DeleteBatch. It repeats these
 // three calls as needed, and ends with Close. An Orphans is not safe for concurrent use.
 //
 // A file is in the plan only if it is:
@@ -234,7 +234,7 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	if err := o.keepImported(ctx); err != nil {
 		return err
 	}
-	if err := o.keepPending(ctx, l); err != nil {
+	if err := o.keepUncommitted(ctx, l); err != nil {
 		return err
 	}
 	if err := o.keepUnfinishedCleanup(ctx); err != nil {
@@ -404,9 +404,9 @@ func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
 	return nil
 }
 
-// keepPending takes out of the plan the files that a stopped Flink or Kafka Connect job has written, and will commit
+// keepUncommitted takes out of the plan the files that a stopped Flink or Kafka Connect job has written, and will commit
 // when it is restored. Deleting them would leave the table with missing files.
-func (o *Orphans) keepPending(ctx context.Context, l *listing) error {
+func (o *Orphans) keepUncommitted(ctx context.Context, l *listing) error {
 	if o.orphans.count == 0 {
 		return nil
 	}

@@ -75,7 +75,7 @@ func (o *Orphans) isReferenced(file result.OrphanFile) bool {
 func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
 	// Fill the batch, and drop the files that were referenced since planning. Checking one batch at a time makes the
 	// time under the claim independent of the number of orphans.
-	if len(o.batch) == 0 && o.opts.GracePeriod == 0 { // Otherwise only Stage may fill the batch.
+	if len(o.batch) == 0 && o.opts.GracePeriod == 0 { // Otherwise only CopyToTrash may fill the batch.
 		o.batch = o.orphans.takeBlock()
 	}
 

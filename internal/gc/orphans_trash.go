@@ -13,24 +13,24 @@ import (
 	"compactor/internal/trash"
 )
 
-// IsReady reports whether DeleteBatch has files to delete now. If the trash is used, that requires files that Stage has
+// IsReady reports whether DeleteBatch has files to delete now. If the trash is used, that requires files that CopyToTrash has
 // already copied.
 func (o *Orphans) IsReady() bool {
 	return len(o.batch) > 0 || (o.opts.GracePeriod == 0 && o.orphans.count > 0)
 }
 
-// NeedsStaging reports whether Stage must copy more orphans to the trash before DeleteBatch can continue. It is false
+// NeedsCopy reports whether CopyToTrash must copy more orphans to the trash before DeleteBatch can continue. It is false
 // if no orphans remain, or if the delete budget is exhausted.
-func (o *Orphans) NeedsStaging() bool {
+func (o *Orphans) NeedsCopy() bool {
 	return !o.IsReady() && o.Remaining() > 0 && !o.opts.Budget.IsExhausted()
 }
 
-// Stage copies the next chunk of orphans to the trash, so that DeleteBatch can delete them. It needs no claim, so the
+// CopyToTrash copies the next chunk of orphans to the trash, so that DeleteBatch can delete them. It needs no claim, so the
 // time that writers wait does not depend on the size of the files.
 //
 // It returns the files that could not be copied, and also an error if the whole chunk failed. Those files stay in place
 // even if the store is full, because only their age suggests that they are dead.
-func (o *Orphans) Stage(ctx context.Context) (failures []store.DeleteFailure, _ error) {
+func (o *Orphans) CopyToTrash(ctx context.Context) (failures []store.DeleteFailure, _ error) {
 	// Select a chunk. Copy no more files than the budget allows to be deleted.
 	for o.orphans.count > 0 && len(o.unstaged) < trash.MaxChunkFiles {
 		o.unstaged = append(o.unstaged, o.orphans.takeBlock()...)

@@ -15,7 +15,7 @@
 //     too.
 //
 // New proceeds as follows. The evaluator finds the candidates, one file at a time. It consults the backlog about
-// deletes that several data files share. Group.pickTier holds back the candidates that are too large for the others,
+// deletes that several data files share. Group.holdBackLargeFiles holds back the candidates that are too large for the others,
 // and the overlapSelector adds files of sorted tables that overlap too much. The grouper drives these stages, and packs
 // each partition's candidates into groups.
 package planner

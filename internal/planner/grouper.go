@@ -184,7 +184,7 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 	// which depends on the candidates that remain.
 	partitions := sync.OnceValue(p.Snapshot.ByPartition)
 	for _, group := range slices.Clone(out) {
-		p.HeldBack.Add(group.pickTier(p.files.addedAt))
+		p.HeldBack.Add(group.holdBackLargeFiles(p.files.addedAt))
 
 		var separate *Group
 		if len(group.Sorting.Keys) > 0 {

@@ -9,9 +9,8 @@ import (
 	"compactor/internal/parquet/rowsort"
 )
 
-// layer describes one data file for selectLayers: its range of sort keys and its size. Despite its name, it is a single
-// file of a layer (a sorted run), not the whole run.
-type layer struct {
+// fileSpan describes one data file for selectLayers: its range of sort keys and its size.
+type fileSpan struct {
 	rowsort.Range
 	file  *snapshot.File // nil if the file is rewritten in any case, such as a new small file
 	bytes int64
@@ -21,17 +20,17 @@ type layer struct {
 	start, end int64
 }
 
-// runSize estimates the size of the sorted run that the file l belongs to, as a fraction of the partition. Manifests do
+// runSize estimates the size of the sorted run that the file s belongs to, as a fraction of the partition. Manifests do
 // not record runs, so it compares the file's size with that of all files that begin within its range, including itself.
 //
-// The result is 1 if no other file begins there, and 1/4 if three more files of the same size do. It is near 0 if l is
+// The result is 1 if no other file begins there, and 1/4 if three more files of the same size do. It is near 0 if s is
 // small or overlaps many files.
-func (l *layer) runSize() float64 { return l.cost(l.start) }
+func (s *fileSpan) runSize() float64 { return s.cost(s.start) }
 
-// cost returns the price of removing the file l from the overlap: its size, divided by the length of the part of its
-// range that follows the position at. Positions are on the scale of l.start and l.end. A small file that reaches far is
+// cost returns the price of removing the file s from the overlap: its size, divided by the length of the part of its
+// range that follows the position at. Positions are on the scale of s.start and s.end. A small file that reaches far is
 // the cheapest to merge.
-func (l *layer) cost(at int64) float64 { return float64(l.bytes) / float64(l.end-at) }
+func (s *fileSpan) cost(at int64) float64 { return float64(s.bytes) / float64(s.end-at) }
 
 // selectLayers chooses the files of a sorted partition to merge, so that at most maxDepth files contain any one key.
 // Each element of layers is one file. Elements with a nil file are rewritten in any case, and are not returned. All
@@ -51,9 +50,9 @@ func (l *layer) cost(at int64) float64 { return float64(l.bytes) / float64(l.end
 // GiB, but C takes only 512 MiB, so the result is C. That is less than 1.5 times the size of N, so nothing is merged
 // early (see eagerMergeBytes). The rewrite of C and N reads 912 MiB of the partition's 3984 MiB, and leaves three
 // layers.
-func selectLayers(layers []*layer, maxDepth int) []*layer {
+func selectLayers(layers []*fileSpan, maxDepth int) []*fileSpan {
 	// Give each file's range a numeric start and end, so that the sizes of runs can be estimated.
-	slices.SortFunc(layers, func(a, b *layer) int { return cmp.Or(cmp.Compare(a.Low, b.Low), cmp.Compare(a.High, b.High)) })
+	slices.SortFunc(layers, func(a, b *fileSpan) int { return cmp.Or(cmp.Compare(a.Low, b.Low), cmp.Compare(a.High, b.High)) })
 	offsets := make([]int64, len(layers)+1)
 	for i, l := range layers {
 		l.bytes = max(1, l.bytes)
@@ -105,13 +104,13 @@ func eagerMergeBytes(needed, selectedBytes int64) int64 {
 // eagerBytes is a budget for picking more files than necessary at those keys. Such a file is picked only if its run is
 // at most twice as large as the runs that are already merged there. layers must be sorted by lower bound, and have
 // start and end set.
-func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*layer) {
-	ends := slices.SortedFunc(slices.Values(layers), func(a, b *layer) int { return cmp.Compare(a.High, b.High) })
+func smallestRuns(layers []*fileSpan, maxDepth int, eagerBytes int64) (merged []*fileSpan) {
+	ends := slices.SortedFunc(slices.Values(layers), func(a, b *fileSpan) int { return cmp.Compare(a.High, b.High) })
 	var (
-		open         []*layer // files that contain the current key and are not merged
-		merging      bool     // any file so far is merged
-		mergedHigh   string   // the highest upper bound of the merged files
-		selectedSize float64  // total runSize of the files at the current key that are rewritten in any case
+		open         []*fileSpan // files that contain the current key and are not merged
+		merging      bool        // any file so far is merged
+		mergedHigh   string      // the highest upper bound of the merged files
+		selectedSize float64     // total runSize of the files at the current key that are rewritten in any case
 	)
 	for _, l := range layers {
 		// Advance to the key at which l begins. The depth can grow only at such keys.
@@ -128,14 +127,14 @@ func smallestRuns(layers []*layer, maxDepth int, eagerBytes int64) (merged []*la
 		}
 
 		// The merged files count as one layer, as far as their ranges reach.
-		open = append(slices.DeleteFunc(open, func(o *layer) bool { return o.High < l.Low }), l)
+		open = append(slices.DeleteFunc(open, func(o *fileSpan) bool { return o.High < l.Low }), l)
 		if len(open)+boolToInt(merging && mergedHigh >= l.Low) <= maxDepth {
 			continue
 		}
 
 		// Too many files overlap here. Merge the cheapest until the rest leave room for the outputs, and then continue
 		// within the budget.
-		slices.SortStableFunc(open, func(a, b *layer) int { return cmp.Compare(a.cost(l.start), b.cost(l.start)) })
+		slices.SortStableFunc(open, func(a, b *fileSpan) int { return cmp.Compare(a.cost(l.start), b.cost(l.start)) })
 		n := 0
 		size := selectedSize
 		for ; n < len(open); n++ {

@@ -29,9 +29,9 @@ func TestSelectLayers_MergesSmallestRuns(t *testing.T) {
 		"local overlap":                   {[]int{100}, 0, 4, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var layers []*layer
+			var layers []*fileSpan
 			add := func(from, to, bytes int, file *snapshot.File) {
-				layers = append(layers, &layer{
+				layers = append(layers, &fileSpan{
 					Range: rowsort.Range{Low: fmt.Sprintf("%09d", from), High: fmt.Sprintf("%09d", to-1), Known: true}, bytes: int64(bytes), file: file,
 				})
 			}
@@ -145,14 +145,14 @@ func splitEvenly(bytes []int, size int) (out []*sortedFile) {
 // number of bytes rewritten.
 func mergeDeepest(table *[]*sortedFile, incoming []int, maxDepth, size int) int {
 	name := func(key int) string { return fmt.Sprintf("%03d", key) }
-	var layers []*layer
+	var layers []*fileSpan
 	if bytes := sumOf(incoming); bytes > 0 {
-		layers = append(layers, &layer{Range: rowsort.Range{Low: name(0), High: name(keyCount - 1), Known: true}, bytes: int64(bytes)})
+		layers = append(layers, &fileSpan{Range: rowsort.Range{Low: name(0), High: name(keyCount - 1), Known: true}, bytes: int64(bytes)})
 	}
 
 	files := make(map[*snapshot.File]*sortedFile)
 	for _, f := range *table {
-		l := &layer{Range: rowsort.Range{Low: name(f.from), High: name(f.to), Known: true}, bytes: int64(sumOf(f.bytes)), file: new(snapshot.File)}
+		l := &fileSpan{Range: rowsort.Range{Low: name(f.from), High: name(f.to), Known: true}, bytes: int64(sumOf(f.bytes)), file: new(snapshot.File)}
 		files[l.file] = f
 		layers = append(layers, l)
 	}

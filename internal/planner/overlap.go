@@ -69,13 +69,13 @@ func (s *overlapSelector) pick(g *Group, selected, others []snapshot.File) []sna
 	if len(others) > 0 && g.Sorting.Keys[0].Curve != nil {
 		picked = s.selectClusteredRuns(dataBytes(selected), others)
 	} else if len(others) > 0 {
-		layers := make([]*layer, 0, len(selected)+len(others))
+		layers := make([]*fileSpan, 0, len(selected)+len(others))
 		for _, f := range selected {
-			layers = append(layers, &layer{Range: f.Entry.Ranges[0], bytes: f.Data.FileSizeBytes()})
+			layers = append(layers, &fileSpan{Range: f.Entry.Ranges[0], bytes: f.Data.FileSizeBytes()})
 		}
 		for _, f := range others {
 			if s.canNarrow(f) {
-				layers = append(layers, &layer{Range: f.Entry.Ranges[0], bytes: f.Data.FileSizeBytes(), file: &f})
+				layers = append(layers, &fileSpan{Range: f.Entry.Ranges[0], bytes: f.Data.FileSizeBytes(), file: &f})
 			}
 		}
 		// The limit is at least two files per sort column. A file has separate bounds for each column, so even sorted

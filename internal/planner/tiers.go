@@ -29,7 +29,7 @@ const (
 	neglectedFiles = 20
 )
 
-// pickTier removes from g.Files the files that are much larger than the others, and so are held back. g must have all
+// holdBackLargeFiles removes from g.Files the files that are much larger than the others, and so are held back. g must have all
 // candidates of one partition. addedAt estimates when a file was added to the table. The result counts the files that
 // were held back, but is zero if g would not have been rewritten even with them.
 //
@@ -43,7 +43,7 @@ const (
 //	3    300, 5 × 10       300        50      300 > 2 × 50
 //
 // These runs write 400 MiB. Merging everything each time would write 250 + 300 + 350 = 900 MiB.
-func (g *Group) pickTier(addedAt func(*snapshot.Entry) time.Time) HeldBack {
+func (g *Group) holdBackLargeFiles(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 	// These files are not rewritten because of their size, so waiting would save nothing.
 	if g.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
 		return HeldBack{}

@@ -99,7 +99,7 @@ func openBakery(ctx context.Context, cfg Config) (Claimer, error) {
 	if !info.hasBakery {
 		return nil, server.bakeryMissingError(nil)
 	}
-	if err := server.checkGrants(ctx, conn, writerRole, claimFunctions()); err != nil {
+	if err := server.checkPrivileges(ctx, conn, writerRole, claimFunctions()); err != nil {
 		return nil, err
 	}
 

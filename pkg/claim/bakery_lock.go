@@ -346,14 +346,14 @@ func (l *bakeryLock) contentionCheck() contentionCheck {
 // node has acknowledged or counts as dead, and also once limit has elapsed. It returns an error if ctx is done or the
 // connection fails.
 //
-// If mayReturn is false, it returns before limit only after at least one new notification, so that a loop does not
+// If mayReturnAtOnce is false, it returns before limit only after at least one new notification, so that a loop does not
 // spin.
-func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturn bool) error {
+func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturnAtOnce bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
 	prefix := strconv.FormatInt(id, 10) + " "
-	for !mayReturn || !l.allAcksAnnounced() {
+	for !mayReturnAtOnce || !l.allAcksAnnounced() {
 		n, err := l.conn.WaitForNotification(waitCtx)
 		if err != nil {
 			timedOut := waitCtx.Err() != nil && !l.conn.IsClosed()
@@ -367,7 +367,7 @@ func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Durat
 			if node, err := strconv.Atoi(acker); err == nil {
 				l.acked[node] = true
 			}
-			mayReturn = true
+			mayReturnAtOnce = true
 		}
 	}
 	return ctx.Err() //nolint:wrapcheck // waitError adds the cause.

@@ -135,7 +135,7 @@ func (l *bakeryLock) attempt(ctx context.Context) error {
 		}
 		l.reportProgress()
 		if reason := l.withdrawalReason(l.server.cfg.Now().Sub(claimed)); reason != "" {
-			return l.yield(ctx, reason)
+			return l.withdrawAndBackOff(ctx, reason)
 		}
 	}
 }
@@ -281,9 +281,9 @@ func (l *bakeryLock) withdrawForRetry(ctx context.Context, reason string) error 
 	return errWithdrawn
 }
 
-// yield gives up the current ticket and sleeps for an eighth of a window, so that writers on other nodes can proceed.
+// withdrawAndBackOff gives up the current ticket and sleeps for an eighth of a window, so that writers on other nodes can proceed.
 // It returns errWithdrawn, which tells the caller to draw a new ticket, or the error of the statement.
-func (l *bakeryLock) yield(ctx context.Context, reason string) error {
+func (l *bakeryLock) withdrawAndBackOff(ctx context.Context, reason string) error {
 	if err := l.withdrawForRetry(ctx, reason); !errors.Is(err, errWithdrawn) {
 		return err
 	}

@@ -90,7 +90,7 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 	if err != nil {
 		return info, coldFrontMesh{}, err
 	}
-	if err := errors.Join(s.checkSupported(info), s.checkColdFrontGrants(info)); err != nil {
+	if err := errors.Join(s.checkSupported(info), s.checkColdFrontPrivileges(info)); err != nil {
 		return info, coldFrontMesh{}, err
 	}
 
@@ -104,8 +104,8 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 	return info, m, err
 }
 
-// checkColdFrontGrants verifies that the claim function exists and that the role may call it.
-func (s *pgServer) checkColdFrontGrants(info serverInfo) error {
+// checkColdFrontPrivileges verifies that the claim function exists and that the role may call it.
+func (s *pgServer) checkColdFrontPrivileges(info serverInfo) error {
 	switch {
 	case !info.hasColdFront:
 		return &SetupError{What: "the ColdFront extension is not installed", Where: s.address, Advice: "connect to the database that has it, or choose another claim mode"}

@@ -122,7 +122,7 @@ func callSchema[T any](ctx context.Context, m *Mesh, role string, functions []st
 		if _, err := conn.Exec(ctx, "SET TRANSACTION READ WRITE"); err != nil { // The role's default may be read-only.
 			return fmt.Errorf("prepare session at PostgreSQL %s: %w", m.server.address, err)
 		}
-		if err := m.server.checkGrants(ctx, conn, role, functions); err != nil {
+		if err := m.server.checkPrivileges(ctx, conn, role, functions); err != nil {
 			return err
 		}
 

@@ -291,7 +291,7 @@ func (b *bakeryClaimer) Status(ctx context.Context, key Key) (Status, error) {
 // bakeryClaims returns a Status for each table that has a bakery claim, as this node sees it. If table, a Key.String,
 // is not empty, it returns at most that table. Status.Key is left empty.
 func (s *pgServer) bakeryClaims(ctx context.Context, conn *pgx.Conn, table string) ([]Status, error) {
-	if err := s.checkGrants(ctx, conn, writerRole, statusFunctions()); err != nil {
+	if err := s.checkPrivileges(ctx, conn, writerRole, statusFunctions()); err != nil {
 		return nil, err
 	}
 	claims, err := schema.Status(ctx, conn, table)

@@ -74,7 +74,7 @@ func commitConfig(t runner.Target) commit.Config {
 // from being published.
 func rewriteConfig(t runner.Target) commit.Config {
 	cfg := commitConfig(t)
-	cfg.AwaitsPublishing = t.IsScheduled()
+	cfg.WaitsForPublish = t.IsScheduled()
 	return cfg
 }
 

@@ -51,10 +51,10 @@ type Index struct {
 	entries  map[string]*entry // by table name
 	searched map[string]bool   // tables for which a search has run, so that Nearest need not run again
 
-	listed     map[string]bool // namespaces that were listed on their own
-	isWalked   bool            // a listing of the whole catalog has run, possibly cut short by the limits
-	isComplete bool            // the whole catalog was listed, and no request limit cut that short
-	listErrs   []error         // the errors of all listings so far
+	listed       map[string]bool // namespaces that were listed on their own
+	hasTriedWalk bool            // a listing of the whole catalog has run, possibly cut short by the limits
+	isComplete   bool            // the whole catalog was listed, and no request limit cut that short
+	listErrs     []error         // the errors of all listings so far
 }
 
 // entry is what an Index knows about one table of the catalog. It is immutable. Until the table is loaded, only ident
@@ -185,7 +185,7 @@ func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identif
 		add(cat.ListTables(listCtx, namespace))
 		idx.listed[key] = ctx.Err() == nil
 	}
-	if !idx.isComplete && (!idx.isWalked || scope == Complete) && requests <= limit {
+	if !idx.isComplete && (!idx.hasTriedWalk || scope == Complete) && requests <= limit {
 		add(cat.Walk(listCtx, func(table.Identifier) bool {
 			if requests > limit {
 				return false
@@ -193,8 +193,8 @@ func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identif
 			requests += 2 // for its tables and its children
 			return true
 		}))
-		idx.isWalked = ctx.Err() == nil
-		idx.isComplete = idx.isWalked && requests <= limit
+		idx.hasTriedWalk = ctx.Err() == nil
+		idx.isComplete = idx.hasTriedWalk && requests <= limit
 	}
 	return requests
 }

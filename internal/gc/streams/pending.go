@@ -38,14 +38,14 @@ var (
 // a commit interval, partial commits and clock skew.
 const connectCommitLag = 24 * time.Hour
 
-// Pending finds the unreferenced files that a stopped streaming writer will commit when it is restored, so that orphan
+// Uncommitted finds the unreferenced files that a stopped streaming writer will commit when it is restored, so that orphan
 // removal keeps them. Neither Flink nor Kafka Connect checks that these files still exist. Call Observe for each
 // unreferenced object of a listing, and then Resolve.
 //
 // For example, a Flink job has committed checkpoint 41, and dies after completing checkpoint 42. Its manifest of
 // checkpoint 42, and the files listed in it, are kept for up to 30 days by default. A leftover manifest of checkpoint
 // 41 is an ordinary orphan.
-type Pending struct {
+type Uncommitted struct {
 	tbl                *table.Table
 	maxAge             time.Duration      // Older files count as abandoned. Negative if nothing is protected.
 	flinkCheckpoints   map[streamID]int64 // Last committed checkpoint of each Flink writer.
@@ -54,11 +54,11 @@ type Pending struct {
 	found              func(path string)  // Receives each file that must be kept.
 }
 
-// NewPending returns a Pending that calls found with each file that a streaming writer of tbl may still commit. The
+// NewPending returns a Uncommitted that calls found with each file that a streaming writer of tbl may still commit. The
 // calls are not concurrent. maxAge is how long such files are protected: zero means DefaultMaxAge, and a negative value
 // disables the protection.
-func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Pending {
-	p := &Pending{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
+func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Uncommitted {
+	p := &Uncommitted{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
 
 	// File names do not include the branch, so the branch that is furthest behind decides.
 	for _, h := range branchHistories(tbl.Metadata()) {
@@ -81,43 +81,43 @@ func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string))
 // Observe examines an unreferenced object of a listing, and reports it as a file to keep if its name and age show that
 // a streaming writer may still commit it. It must be called for every unreferenced object, even one that is too young
 // to delete: a young Flink manifest can list files that are old enough.
-func (p *Pending) Observe(o store.Object) {
-	abandoned := !o.ModTime.IsZero() && o.ListedAt.Sub(o.ModTime) > p.maxAge
-	if p.maxAge < 0 || abandoned {
+func (u *Uncommitted) Observe(o store.Object) {
+	abandoned := !o.ModTime.IsZero() && o.ListedAt.Sub(o.ModTime) > u.maxAge
+	if u.maxAge < 0 || abandoned {
 		return
 	}
 
 	switch base := path.Base(o.Path); {
-	case p.isUncommittedManifest(base):
-		p.manifests = append(p.manifests, o.Path)
-		p.found(o.Path)
-	case connectFileName.MatchString(base) && p.connectCommittedAt.Before(o.ModTime.Add(connectCommitLag)):
+	case u.isUncommittedManifest(base):
+		u.manifests = append(u.manifests, o.Path)
+		u.found(o.Path)
+	case connectFileName.MatchString(base) && u.connectCommittedAt.Before(o.ModTime.Add(connectCommitLag)):
 		// Kafka Connect lists its pending files in a Kafka topic, so only name and time are available.
-		p.found(o.Path)
+		u.found(o.Path)
 	}
 }
 
 // isUncommittedManifest reports whether the file name base is that of a Flink sink's manifest for a checkpoint that has
 // not been committed. If the table's history has no commit of that job, every checkpoint counts as uncommitted.
-func (p *Pending) isUncommittedManifest(base string) bool {
+func (u *Uncommitted) isUncommittedManifest(base string) bool {
 	match := flinkManifestName.FindStringSubmatch(base)
 	if match == nil {
 		return false
 	}
 
-	committed, ok := p.flinkCheckpoints[streamID{engine: result.StreamFlink, name: match[1], operator: match[2]}]
+	committed, ok := u.flinkCheckpoints[streamID{engine: result.StreamFlink, name: match[1], operator: match[2]}]
 	checkpoint, err := strconv.ParseInt(match[3], 10, 64)
 	return !ok || err != nil || checkpoint > committed
 }
 
 // listOutside lists the directory in which Flink stores the manifests of its checkpoints, and passes each object to
 // Observe. It does nothing if that directory is under one of roots, which the caller has already listed.
-func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []string) error {
-	dir := p.tbl.Properties()["flink.manifests.location"]
-	if mayUseFlink := len(p.flinkCheckpoints) > 0 || p.tbl.CurrentSnapshot() == nil; dir == "" && mayUseFlink {
-		dir = p.tbl.Properties()[table.WriteMetadataPathKey]
+func (u *Uncommitted) listOutside(ctx context.Context, files *store.FS, roots []string) error {
+	dir := u.tbl.Properties()["flink.manifests.location"]
+	if mayUseFlink := len(u.flinkCheckpoints) > 0 || u.tbl.CurrentSnapshot() == nil; dir == "" && mayUseFlink {
+		dir = u.tbl.Properties()[table.WriteMetadataPathKey]
 	}
-	if dir == "" || p.maxAge < 0 || slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
+	if dir == "" || u.maxAge < 0 || slices.ContainsFunc(roots, func(root string) bool { return store.IsInDirectory(dir, root) }) {
 		return nil
 	}
 
@@ -125,7 +125,7 @@ func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []stri
 		if err != nil {
 			return fmt.Errorf("list %s: %w", dir, err)
 		}
-		p.Observe(o)
+		u.Observe(o)
 	}
 	return nil
 }
@@ -133,13 +133,13 @@ func (p *Pending) listOutside(ctx context.Context, files *store.FS, roots []stri
 // Resolve reads the manifests of the uncommitted Flink checkpoints, and reports their data and delete files as files to
 // keep. Call it after the last Observe. roots are the directories that the caller has listed; if Flink stores its
 // manifests elsewhere, Resolve lists that directory too. After an error, no orphan may be deleted.
-func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) error {
-	if err := p.listOutside(ctx, files, roots); err != nil {
+func (u *Uncommitted) Resolve(ctx context.Context, files *store.FS, roots []string) error {
+	if err := u.listOutside(ctx, files, roots); err != nil {
 		return err
 	}
 
 	var mu sync.Mutex
-	return manifest.ForEach(ctx, p.manifests, func(_ context.Context, _ int, location string) error {
+	return manifest.ForEach(ctx, u.manifests, func(_ context.Context, _ int, location string) error {
 		data, err := files.ReadFile(location)
 		if errors.Is(err, fs.ErrNotExist) {
 			// Flink committed the checkpoint after the listing. The check under the claim will see its files.
@@ -158,7 +158,7 @@ func (p *Pending) Resolve(ctx context.Context, files *store.FS, roots []string) 
 		mu.Lock()
 		defer mu.Unlock()
 		for _, file := range paths {
-			p.found(file)
+			u.found(file)
 		}
 		return nil
 	})

@@ -7,16 +7,16 @@ import (
 )
 
 // Divides reports whether changing the partition spec splits partitions, as a change from day(ts) to hour(ts) does.
-// from is the previous spec, to is the new spec, and sc has the types of their source columns. Moving old files to such
-// a spec would multiply them, so the planner leaves them in the previous spec by default.
+// previous is the old spec, next is the new spec, and schema has the types of their source columns. Moving old files
+// to such a spec would multiply them, so the planner leaves them in the previous spec by default.
 //
 // Divides is false if all rows of an old partition always belong to a single new partition. That holds if the new spec
 // is the same, is coarser, such as month(ts) after day(ts), or only lacks some fields.
-func Divides(from, to iceberg.PartitionSpec, sc *iceberg.Schema) bool {
-	for _, field := range to.Fields() {
+func Divides(previous, next iceberg.PartitionSpec, schema *iceberg.Schema) bool {
+	for _, field := range next.Fields() {
 		_, isKnown := field.Transform.(iceberg.VoidTransform)
-		source, _ := sc.FindTypeByID(field.SourceID())
-		for _, earlier := range from.Fields() {
+		source, _ := schema.FindTypeByID(field.SourceID())
+		for _, earlier := range previous.Fields() {
 			if earlier.SourceID() == field.SourceID() && determines(earlier.Transform, field.Transform, source) {
 				isKnown = true
 			}

@@ -99,7 +99,7 @@ func (dc *deleteCommit) Rebase(ctx context.Context, tbl *table.Table) (err error
 }
 
 func (dc *deleteCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
-	if err := dc.rounds.compaction.keepLostDeletes(ctx, tbl, dc.head, dc.change.Changes()); err != nil {
+	if err := dc.rounds.compaction.rejectRemovingLostDeletes(ctx, tbl, dc.head, dc.change.Changes()); err != nil {
 		return table.TableCommit{}, nil, err
 	}
 	staged, err := dc.manifests.Stage(ctx, tbl, dc.round.Files.InBackground(ctx), dc.change.Changes(), dc.round.Summary(tbl))

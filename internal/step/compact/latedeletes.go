@@ -41,11 +41,11 @@ func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) er
 	return err
 }
 
-// keepLostDeletes returns ErrBroken if changes would remove the file of a lost delete: a position delete that a writer
+// rejectRemovingLostDeletes returns ErrBroken if changes would remove the file of a lost delete: a position delete that a writer
 // committed after its data file had been replaced. Such a file looks unused, but it is the only evidence that deleted
 // rows are still visible. Only commits that the step has not checked yet are examined. head is the plan of the snapshot
 // that changes apply to.
-func (c *Compaction) keepLostDeletes(ctx context.Context, tbl *table.Table, head *planner.Plan, changes manifest.FileChanges) error {
+func (c *Compaction) rejectRemovingLostDeletes(ctx context.Context, tbl *table.Table, head *planner.Plan, changes manifest.FileChanges) error {
 	removed := map[string]bool{}
 	for _, df := range changes.Remove {
 		if df.ContentType() == iceberg.EntryContentPosDeletes {

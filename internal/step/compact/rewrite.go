@@ -360,7 +360,7 @@ func (rc *rewriteCommit) Stage(ctx context.Context, tbl *table.Table) (table.Tab
 		return table.TableCommit{}, nil, err
 	}
 	changes := engine.Changes(rc.results, rc.rowCheck)
-	if err := rc.compaction.keepLostDeletes(ctx, tbl, rc.plan, changes); err != nil {
+	if err := rc.compaction.rejectRemovingLostDeletes(ctx, tbl, rc.plan, changes); err != nil {
 		return table.TableCommit{}, nil, err
 	}
 	changes.SmallBytes = rc.plan.Request.Options.MinFileSize

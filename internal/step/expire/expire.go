@@ -69,7 +69,7 @@ type expiration struct {
 	usage     manifestUsage // filled only with CleanExpiredMetadata
 	purged    result.Purge  // what this step has purged from the trash
 
-	// checkedSequence is the sequence number up to which keepLostDeletes has examined the commits, and found no
+	// checkedSequence is the sequence number up to which rejectLostDeletes has examined the commits, and found no
 	// problem.
 	checkedSequence int64
 }
@@ -207,7 +207,7 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 		err = check.RejectMissingFiles(ctx, tbl, plan.refs, e.opts.Cleanup.Memory)
 	}
 	if err == nil && !isEstimate {
-		err = e.keepLostDeletes(ctx, tbl, plan)
+		err = e.rejectLostDeletes(ctx, tbl, plan)
 	}
 	switch {
 	case err != nil:
@@ -256,13 +256,13 @@ func affectedBranches(tbl *table.Table, plan expirationPlan) (views []*table.Tab
 	return views
 }
 
-// keepLostDeletes stops an expiration that would destroy the evidence of a lost delete. That is a position delete whose
+// rejectLostDeletes stops an expiration that would destroy the evidence of a lost delete. That is a position delete whose
 // data file was already gone when it was committed, so that the deleted rows may survive in another file. Only the
-// history reveals such a delete and its rows. keepLostDeletes returns ErrBroken if a remaining branch has one.
+// history reveals such a delete and its rows. rejectLostDeletes returns ErrBroken if a remaining branch has one.
 //
 // A repeated call examines only the commits since the previous search, and only if plan may expire the parent of one of
 // them.
-func (e *expiration) keepLostDeletes(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
+func (e *expiration) rejectLostDeletes(ctx context.Context, tbl *table.Table, plan expirationPlan) error {
 	if !slices.ContainsFunc(plan.snapshots, func(s table.Snapshot) bool { return s.SequenceNumber >= e.checkedSequence }) {
 		return nil
 	}
@@ -439,7 +439,7 @@ func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 	if err != nil || c.plan.empty() {
 		return cmp.Or(err, commit.ErrNothingToCommit)
 	}
-	return c.expiration.keepLostDeletes(ctx, tbl, c.plan)
+	return c.expiration.rejectLostDeletes(ctx, tbl, c.plan)
 }
 
 // Stage returns the commit request for the plan. It first records the intent to delete the files of the expiring

@@ -163,10 +163,10 @@ func (c expirationChange) IsApplied(_ context.Context, _ commit.Request, current
 	return !present, 0, nil
 }
 
-// Precheck returns ErrConflict if a branch or tag differs between base, on which the plan was made, and current, which
+// CheckBeforeSend returns ErrConflict if a branch or tag differs between base, on which the plan was made, and current, which
 // was loaded just before the request is sent. The request asserts every known ref, but it cannot assert that no ref was
 // added. A catalog would silently drop a new ref together with its expiring snapshot.
-func (expirationChange) Precheck(base, current *table.Table) error {
+func (expirationChange) CheckBeforeSend(base, current *table.Table) error {
 	if difference := describeRefChange(base.Metadata(), current.Metadata()); difference != "" {
 		return fmt.Errorf("%s, although the claim is held; nothing was expired: %w", difference, outcome.ErrConflict)
 	}

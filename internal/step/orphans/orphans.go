@@ -110,13 +110,13 @@ type rounds struct {
 // If the step is out of time, it copies no further chunk, but a chunk that was copied still gets its round. The first
 // chunk is copied in any case, so that every search makes progress.
 func (rs *rounds) Pending(ctx context.Context) (bool, error) {
-	for rs.plan.NeedsStaging() {
+	for rs.plan.NeedsCopy() {
 		if err := rs.committer.CheckTime(ctx); err != nil && rs.hasStaged {
 			return false, err
 		}
 		rs.hasStaged = true
 
-		failures, err := rs.plan.Stage(ctx)
+		failures, err := rs.plan.CopyToTrash(ctx)
 		rs.report(failures)
 		if err != nil {
 			return false, err

@@ -67,7 +67,7 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 	switch {
 	case e.follows(first):
 		if _, _, err := e.plan(tbl, first); err != nil {
-			return describeRefusal(err, first)
+			return describeExpirationObstacle(err, first)
 		}
 	case first.FilesPutBack > 0:
 		return "files can be put back only if no other problem remains, because the earlier snapshots must then expire; " +
@@ -76,10 +76,10 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 	return ""
 }
 
-// describeRefusal returns the message for an operator whose repair cannot proceed, because expiring the broken
+// describeExpirationObstacle returns the message for an operator whose repair cannot proceed, because expiring the broken
 // snapshots would fail with err. first describes the repair's first commit. Where possible, the message says how to
 // proceed.
-func describeRefusal(err error, first *result.Repair) string {
+func describeExpirationObstacle(err error, first *result.Repair) string {
 	cause := outcome.Message(err)
 	if outcome.LimitationOf(err) == outcome.LimitationGCDisabled {
 		cause += "; pause other maintenance and set it to true for the repair, which deletes no files"

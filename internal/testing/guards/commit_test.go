@@ -171,7 +171,7 @@ var commitGuards = []guard{
 	{
 		name:        "an expiration keeps the history of a lost delete",
 		file:        "internal/step/expire/expire.go",
-		snippet:     "return c.expiration.keepLostDeletes(ctx, tbl, c.plan)",
+		snippet:     "return c.expiration.rejectLostDeletes(ctx, tbl, c.plan)",
 		replacement: "return nil",
 		test:        "TestLostDelete_OutlivesARunningStep",
 		pkg:         "internal/step/compact",

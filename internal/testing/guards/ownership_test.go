@@ -12,7 +12,7 @@ var ownershipGuards = []guard{
 	{
 		name:        "every namespace is searched for tables that share files",
 		file:        "internal/catalog/ownership/index.go",
-		snippet:     "if !idx.isComplete && (!idx.isWalked || scope == Complete) && requests <= limit {",
+		snippet:     "if !idx.isComplete && (!idx.hasTriedWalk || scope == Complete) && requests <= limit {",
 		replacement: "if false {",
 		test:        "TestOwnership_AnotherTableWritesIntoTheLocation",
 	},
