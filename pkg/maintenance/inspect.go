@@ -105,6 +105,7 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 		return rep, err
 	}
 	r.DryRun = true
+	r.Budget.Divide(1, r.Log) // Inspect shares the memory among tables in its own way, whatever ParallelTables is.
 	selection, err := r.Select(ctx, runner.Tables(tables))
 	if err == nil {
 		err = r.FindReadOnlyTables(ctx)
