@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -48,7 +47,7 @@ func shardFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "shard", Usage: "run as shard `I/N`, counting from 0; shard 0 also plans and commits", Category: distributedCategory},
 		&cli.StringFlag{Name: "shard-run-id", Usage: "`ID` shared by all shards; use a new ID for each run", Category: distributedCategory},
-		&cli.DurationFlag{Name: "shard-timeout", Usage: "wait at most `DURATION` for shard 0 to assign more work", Value: time.Hour, Category: distributedCategory},
+		&cli.DurationFlag{Name: "shard-timeout", Usage: "wait at most `DURATION` for shard 0 to assign more work", Value: distributed.DefaultShardWait, Category: distributedCategory},
 	}
 }
 

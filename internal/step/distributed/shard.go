@@ -37,11 +37,15 @@ func (s Shard) Validate() error {
 		return outcome.Usagef(`--shard "%d/%d": expected I/N, such as 0/4 to 3/4 for four processes`, s.Index, s.Count)
 	case !runIDPattern.MatchString(s.Run):
 		return outcome.Usagef("--shard-run-id %q: use letters, digits, '.', '_' and '-', and the same ID for all shards", s.Run)
+	case s.Wait < 0:
+		return outcome.Usagef("--shard-timeout %s: must not be negative", s.Wait)
 	}
 	return nil
 }
 
 const (
+	// DefaultShardWait replaces a zero Shard.Wait.
+	DefaultShardWait = time.Hour
 	// shardPollInterval is how often a shard reads another shard's file.
 	shardPollInterval = 500 * time.Millisecond
 	// maxShardSilence is the longest that shard 0 waits for another shard's next heartbeat before it continues without
@@ -90,6 +94,7 @@ type shardProcess struct {
 // RunShard takes part in a sharded compaction as shard s, and returns when that shard has no more to do. Every shard
 // rewrites the file groups that are assigned to it. Shard 0 also plans, assigns the groups and commits.
 func RunShard(ctx context.Context, o Options, tbl *table.Table, s Shard) (result.Step, error) {
+	s.Wait = cmp.Or(s.Wait, DefaultShardWait)
 	c := newCoordinator(o, result.StepCompact, tbl)
 	c.committer.Result.Distribution.ShardRun = s.Run
 	files := shardFiles{tbl, tbl.Location() + "/metadata/compactor-" + s.Run + "-"}

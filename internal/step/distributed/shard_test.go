@@ -68,7 +68,7 @@ func runShard(f *steptest.Fixture, index int, wait time.Duration) (result.Step, 
 func startSecondShard(f *steptest.Fixture) (wait func() int) {
 	other, tasks := f.OtherProcess(), make(chan int, 1)
 	go func() {
-		rep, err := runShard(other, 1, time.Minute)
+		rep, err := runShard(other, 1, 0) // Zero selects the default.
 		assert.NoError(f.T, err)
 		tasks <- rep.Distribution.ShardTasks
 	}()
