@@ -32,8 +32,7 @@ type TaskResult = distributed.TaskResult
 type Shard struct {
 	Run          string // ID of the compaction; the same for all shards, and never reused
 	Index, Count int    // zero-based index and number of shards; shard 0 plans and commits
-	// Wait is how long the other shards wait for shard 0 to start the next round. It has no default, so set it in every
-	// shard. The command uses one hour.
+	// Wait is how long the other shards wait for shard 0 to start the next round. The default is one hour.
 	Wait time.Duration
 }
 
@@ -54,14 +53,15 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 		return nil, errNoDryRun
 	}
 
-	// Tasks does not go through Apply, so it repeats the runner's checks: the table must be enabled, its properties
-	// must be valid, and the branch must exist.
+	// Tasks does not go through Apply, so it repeats the checks of Compact: the table must be enabled, its properties
+	// must be valid, and the branch and the columns in the options must exist.
 	if err := (runner.Tables{Names: []table.Identifier{ident}}).Validate(); err != nil {
 		return nil, err
 	}
 	if err := r.FindReadOnlyTables(ctx); err != nil {
 		return nil, err
 	}
+	r.Budget.Divide(1, r.Log)
 	t, err := r.Load(ctx, r.CanonicalName(ctx, ident))
 	if err != nil {
 		return nil, err
@@ -75,6 +75,9 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 	}
 	if t, err = t.OnBranch(t.Policy.Branch); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
+	}
+	if _, err := checkColumnFlags(t, result.StepCompact); err != nil {
+		return nil, err
 	}
 
 	options, endProgress := compactOp{RewriteAll: o.RewriteAll}.options(t)

@@ -127,6 +127,7 @@ func TestMaintainer_RejectsInvalidInput(t *testing.T) {
 		"CompactOptions.Strategy":                   &maintenance.CompactOptions{Strategy: "fast"},
 		"CompactOptions.SortBy":                     maintenance.CompactOptions{SortBy: "absent"},
 		"use letters":                               maintenance.CompactOptions{Shard: &maintenance.Shard{Run: "../a", Count: 1}},
+		"must not be negative":                      maintenance.CompactOptions{Shard: &maintenance.Shard{Run: "a", Count: 1, Wait: -1}},
 		"SnapshotIDs is empty":                      maintenance.ExpireOptions{SnapshotIDs: []int64{}},
 		"use Run":                                   (*maintenance.ExpireOptions)(nil),
 		"exactly one table":                         maintenance.RepairOptions{},
@@ -139,6 +140,10 @@ func TestMaintainer_RejectsInvalidInput(t *testing.T) {
 	failed, err := m.Compact(t.Context(), table.Identifier{"sales.orders"}, maintenance.CompactOptions{})
 	require.ErrorIs(t, err, maintenance.ErrInvalid)
 	require.Contains(t, failed.Reason, "needs a namespace")
+
+	_, err = m.Tasks(t.Context(), orders, maintenance.CompactOptions{SortBy: "absent"})
+	require.ErrorIs(t, err, maintenance.ErrInvalid)
+	require.ErrorContains(t, err, "CompactOptions.SortBy")
 
 	require.ErrorIs(t, m.Work(t.Context(), nil, nil), maintenance.ErrInvalid)
 
