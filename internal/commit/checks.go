@@ -26,8 +26,8 @@ func CheckFileAge(writtenAt time.Time) error {
 		writtenAt.Format(time.RFC3339), gc.MinOrphanAge, outcome.ErrSkipped)
 }
 
-// checkUpdates keeps a bug in staging from committing something unintended. It returns ErrIntegrity if a request
-// contains an update that c, its kind of commit, does not allow, or an update that moves a ref other than branch.
+// checkUpdates keeps a bug in Prepared.Stage from committing something unintended. It returns ErrIntegrity if updates
+// contains an update that c does not allow, or an update that moves a ref other than branch.
 func checkUpdates(updates []table.Update, branch string, c Change) error {
 	for _, u := range updates {
 		var body struct {

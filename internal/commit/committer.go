@@ -54,8 +54,9 @@ type Config struct {
 	BookmarkKeys []string
 
 	// StaleWriters is true if other writers read the table before they acquire the claim, and then commit without
-	// validation, as ColdFront's writers do. While a round works, it then yields to a waiting writer at once,
-	// regardless of MaxHold. Compactions also watch for late deletes; see Rewrite.
+	// validation, as ColdFront's writers do. While a round prepares its work, it then yields to a waiting writer
+	// without waiting for MaxHold. Compactions also watch for deletes that such writers commit against the replaced
+	// files; see Rewrite.
 	StaleWriters bool
 	// WaitsForPublish postpones the step, with an UnpublishedError, while a commit to main would keep a
 	// write-audit-publish job from publishing its branch or staged snapshot. Scheduled runs set it.
@@ -109,7 +110,7 @@ type Committer struct {
 }
 
 // Begin returns the committer for the named step. The step works on main, unless tbl is a view of another branch (see
-// package branchview). The caller must call End.
+// package branchview). End returns the step's result.
 func Begin(cfg Config, step string, tbl *table.Table) *Committer {
 	cfg.ResolveTimeout = cmp.Or(cfg.ResolveTimeout, DefaultResolveTimeout)
 	cfg.Ownership.Catalog = cfg.Catalog
@@ -154,11 +155,11 @@ func (c *Committer) ConcludeWithError(code result.Code, err error) error {
 func (c *Committer) IsConcluded() bool { return c.Result.Status != "" }
 
 // End finishes a step that ended with err, which may be nil, and returns the step's result and error. It adds the
-// duration and the ownership notes to the result. An error determines the status, and marks the step as interrupted
-// unless the error came from ConcludeWithError.
+// duration to the result, and notes on what Committer.Ownership could not check. An error determines the status, and
+// marks the step as interrupted unless the error came from ConcludeWithError.
 //
-// If ctx has ended, the returned error wraps ErrStopped, except for errors that describe the state of the table or its
-// claim.
+// If ctx has ended, the returned error wraps ErrStopped, unless err is more severe: ErrIntegrity, ErrAmbiguous,
+// ErrConflict or ErrClaimLost.
 func (c *Committer) End(ctx context.Context, err error) (result.Step, error) {
 	if err != nil && !errors.Is(err, c.conclusion) {
 		c.Result.Code = result.Interrupted
@@ -200,8 +201,8 @@ func (c *Committer) ReloadMain(ctx context.Context) (*table.Table, error) {
 // load loads the table's current metadata, as a view of the step's branch. Every reload of a step goes through it.
 // Unlike Reload, it succeeds even if the branch is gone.
 //
-// A catalog may serve reads from a replica that lags. load never returns a version that is older than one that the step
-// has loaded or committed, so a difference between two loads is always a later commit. It retries for up to
+// A catalog may serve reads from a replica that lags. load rejects a version that is evidently older than one that the
+// step has loaded or committed, so that callers do not mistake it for a later commit. It retries for up to
 // Config.ResolveTimeout, and then returns errStaleLoad.
 func (c *Committer) load(ctx context.Context) (*table.Table, error) {
 	deadline := time.Now().Add(c.cfg.ResolveTimeout)

@@ -14,20 +14,22 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// maxConfirmTime is the longest check of a round's files in storage that is repeated in full whenever the round
-// acquires the claim again. After a slower check, only a sample is checked, which is sized to take half this time.
+// maxConfirmTime is how long confirmStorage may take to check that a round's files still exist before that check counts
+// as slow. The check is repeated whenever the round acquires the claim again. After a slow check, the repetitions cover
+// only a sample of the files, which is sized to take half this time.
 const maxConfirmTime = MinCommitHold / 2
 
-// confirmStorage checks that the files on which the commit depends still exist and have the expected sizes. They may
-// have been deleted or changed while the claim was free, and the commit would then break the table.
+// confirmStorage checks, before a commit, that storage still has the files that transaction.expectations lists, in the
+// expected state. They may have been deleted or changed while the claim was free, and the commit would then break the
+// table.
 //
-// The check takes one request per file. If every hold had to repeat thousands of requests, the round could commit only
-// by keeping writers waiting for that long. Each file is therefore checked once, during which the round may yield. If
-// that check was slow, later holds check a sample. The sample starts with the first output, which is the first to
-// qualify as an orphan.
+// The check takes one request per file, and is repeated whenever the round acquires the claim again. With thousands of
+// files, the round could then commit only by keeping writers waiting for that long. Each file is therefore checked
+// once, during which the round may yield. If that check was slow, the repetitions cover only a sample. The sample
+// starts with the first output, which is the first to qualify as an orphan.
 //
 // For example, checking 10,000 files takes 5s, which exceeds maxConfirmTime (1s). In half a second, 1,000 files can be
-// checked, so later holds check every tenth file.
+// checked, so a repetition checks every tenth file.
 func (t *transaction) confirmStorage(ctx context.Context) error {
 	// Select every file that was not part of a slow check, and an evenly spaced sample of the others.
 	var due, checked []Expectation
@@ -68,11 +70,12 @@ func (t *transaction) confirmStorage(ctx context.Context) error {
 	return err
 }
 
-// expectations returns the checks that confirmStorage runs before a commit. They cover the files that the claim has not
-// protected ever since they were written. Orphan removal may have deleted such files, if an operator has overridden its
-// minimum age. The work can add checks of its own; see Confirmer.
+// expectations returns the checks of files in storage that confirmStorage runs before a commit. They cover the files of
+// Round.UseEarlierFiles, and the round's own files if the claim has been free at any time since the work began. Orphan
+// removal may have deleted such files, if an operator has overridden its minimum age. The work can add checks of its
+// own; see Confirmer.
 //
-// If a file is missing and the round can write it again, its check returns ErrInvalidated.
+// If one of the round's own files is missing, its check returns ErrInvalidated, so that a new round writes it again.
 func (t *transaction) expectations() (all []Expectation) {
 	r := t.round
 

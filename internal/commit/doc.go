@@ -1,6 +1,5 @@
-// Package commit is the only code that acquires a table's claim and commits to the table. A step opens a
-// [Committer] and gives it [Work]. The committer runs that work in rounds, each of which makes at most one
-// commit:
+// Package commit is the only code through which a step acquires a table's claim and commits to the table. A step opens
+// a [Committer] and gives it [Work]. The committer runs that work in rounds, each of which makes at most one commit:
 //
 //  1. Acquire the claim and load the table.
 //  2. Let the work write and check its files. With [ClaimCommit], this comes before stage 1.

@@ -11,7 +11,8 @@ import (
 	"compactor/internal/outcome"
 )
 
-// ErrYielded means that the round has released the claim for a waiting writer.
+// ErrYielded means that the round must acquire the claim again before it changes anything. Usually it has released the
+// claim for a waiting writer. The error for a claim that is no longer recent (Claim.IsRecent) also wraps it.
 var ErrYielded = errors.New("the claim was yielded to a waiting writer")
 
 // errNotRecent means that a claim on a ColdFront mesh was granted too long ago to be trusted; see Claim.IsRecent. It
@@ -23,7 +24,8 @@ var errNotRecent = outcome.Mark(ErrYielded, errors.New("ColdFront has not grante
 // its age. It wraps errNotRecent.
 var errLagging = outcome.Mark(errNotRecent, errors.New("ColdFront takes too long to grant the claim"))
 
-// contentionPollInterval is how often a round that has held the claim for too long checks whether a writer is waiting.
+// contentionPollInterval is how often a round checks whether a writer is waiting for the claim, once the round has held
+// the claim long enough to yield.
 const contentionPollInterval = 200 * time.Millisecond
 
 // yieldGrace is how long a round that has to yield lets a delete request finish before it cancels the request.
@@ -136,9 +138,10 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 
 func (h *hold) hasYielded() bool { return errors.Is(context.Cause(h.ctx), ErrYielded) }
 
-// checkExclusive returns an error that wraps ErrYielded if another writer may have held the claim since this hold
-// began. That is the case if the hold has yielded, or if its claim is no longer recent. It sends no request, so it does
-// not detect a lost claim; verify does.
+// checkExclusive returns an error that wraps ErrYielded if another writer may have had the claim since this hold
+// acquired it. There are two cases: the hold has released the claim for a waiting writer, or a ColdFront mesh granted
+// the claim so long ago that it may have passed it on without notice (Claim.IsRecent is false). checkExclusive sends no
+// request, so it does not detect a lost claim; verify does.
 func (h *hold) checkExclusive() error {
 	switch {
 	case h.hasYielded():
@@ -165,8 +168,8 @@ func (h *hold) verify(ctx context.Context) (time.Time, error) {
 }
 
 // pin calls do, and keeps the hold from yielding the claim until do returns. Every commit request and every delete
-// under the claim runs through pin, so that none is in flight when another writer gets the claim. If the hold has
-// already yielded or its claim is no longer recent, pin returns an error that wraps ErrYielded without calling do.
+// under the claim runs through pin, so that the round does not yield while one is in flight. If the hold has already
+// yielded, or Claim.IsRecent is false, pin returns an error that wraps ErrYielded without calling do.
 func (h *hold) pin(do func() error) error {
 	h.pinned.Lock()
 	defer h.pinned.Unlock()

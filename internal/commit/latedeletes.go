@@ -25,17 +25,20 @@ type Rewrite interface {
 
 const (
 	// writerDelay is the time that a writer is assumed to need from reading the table to queuing for the claim. Nothing
-	// reveals the writer during that time, so a rewrite watches for writers for this long before and after its commit.
+	// reveals the writer during that time. With Config.StaleWriters, a rewrite therefore watches for writers until it
+	// has held the claim for this long before it commits, and for at least this long afterward.
 	writerDelay = time.Second
-	// maxWriterDelay is how long a rewrite watches for writers after its commit if the table's history has deletes.
+	// maxWriterDelay is how long a committed rewrite watches for writers that delete rows from the replaced files, if
+	// the branch's history has deletes. Without such a history, the shorter writerDelay applies.
 	maxWriterDelay = 5 * time.Second
-	// yieldingAttempts is how many times a finished rewrite lets waiting writers commit first. After that many attempts
-	// it commits anyway, because busy writers would otherwise keep it from ever committing.
+	// yieldingAttempts is how many times at most a finished rewrite lets waiting writers commit first; see
+	// yieldToStaleWriters. After that many failed attempts it commits anyway, because busy writers would otherwise keep
+	// it from ever committing.
 	yieldingAttempts = 3
 )
 
-// exposedRewrite returns the transaction's work if that work is at risk of late deletes: it replaces data files, and
-// Config.StaleWriters is set. Otherwise it returns nil.
+// exposedRewrite returns the transaction's work if it replaces data files and Config.StaleWriters is set. Another
+// writer may then still commit deletes against the replaced files; see Rewrite. Otherwise it returns nil.
 func (t *transaction) exposedRewrite() Rewrite {
 	if work, ok := t.work.(Rewrite); ok && t.committer.cfg.StaleWriters {
 		return work
@@ -47,7 +50,8 @@ func (t *transaction) exposedRewrite() Rewrite {
 // files that have been replaced. It watches for a writer until the claim has been held for writerDelay. If a writer
 // waits, it releases the claim and returns ErrYielded.
 //
-// It returns nil at once if the work is not at risk of late deletes, or after yieldingAttempts attempts.
+// It returns nil at once if Config.StaleWriters is not set, if the work replaces no data files, or after
+// yieldingAttempts failed attempts.
 func (t *transaction) yieldToStaleWriters() error {
 	h := t.round.hold
 	if t.exposedRewrite() == nil || t.committer.retries.attempts >= yieldingAttempts || !h.awaitWriter(h.acquired.Add(writerDelay)) {
@@ -58,9 +62,9 @@ func (t *transaction) yieldToStaleWriters() error {
 }
 
 // watchLateDeletes repairs late deletes after a rewrite has committed. A late delete comes from a writer that read the
-// table before the commit, and names a data file that the rewrite has replaced. For a few seconds, watchLateDeletes queues
-// for the claim behind each writer, and commits that writer's deletes against the new files. It holds the claim while
-// it watches for writers, so that it is next in the queue.
+// table before the commit, and names a data file that the rewrite has replaced. For a few seconds, watchLateDeletes
+// queues for the claim behind each writer, and commits that writer's deletes against the new files. It holds the claim
+// while it watches for writers, so that it is next in the queue.
 //
 // For example, a rewrite concatenates files A and B, of 100 rows each, into C. The table has had deletes before, so the
 // watch lasts 5s:
@@ -110,8 +114,8 @@ func (t *transaction) watchLateDeletes(ctx context.Context, work Rewrite) error 
 	return lost
 }
 
-// followPeriod returns how long a rewrite watches for late deletes after its commit. The period is longer if any
-// snapshot in the branch's history may have deleted rows.
+// followPeriod returns how long after its commit a rewrite watches for writers that delete rows from the replaced
+// files. The period is longer if any snapshot in the branch's history may have deleted rows.
 func followPeriod(tbl *table.Table) time.Duration {
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		if history.MayDeleteRows(s) {

@@ -21,9 +21,10 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// CheckMetadata returns ErrBroken if package check finds an error in the manifests of the current snapshot of tbl.
-// Steps call it before they change a table. A rewrite could turn such an error into wrong rows under valid metadata,
-// and an expiration would remove the snapshots that the recovery needs.
+// CheckMetadata returns ErrBroken if package check finds an error in the manifests of the current snapshot of tbl,
+// other than a wrong partition summary. Compaction, the manifest rewrite, statistics and expiration call it before they
+// change a table. A rewrite could turn such an error into wrong rows under valid metadata, and an expiration would
+// remove the snapshots that the recovery needs.
 //
 // Two arguments exclude manifests from the check. where is the step's row filter, or "": data manifests that cannot
 // match it are not read. checked lists manifests that an earlier run has checked and that the step does not depend on,

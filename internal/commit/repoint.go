@@ -22,8 +22,9 @@ type Repointer interface {
 }
 
 // CheckRepointable returns an error if the table's catalog entry must not be pointed at target, the table as loaded
-// from another metadata file. It checks the catalog and the ownership of target, as CheckWritable does. In particular,
-// it rejects a version that has successors in storage, because the next commit would fork the history.
+// from another metadata file. Like CheckWritable, it checks that the catalog can commit, and that no other catalog
+// entry or system controls target. In particular, it rejects a version that has successors in storage, because the next
+// commit would fork the history.
 func (c *Committer) CheckRepointable(ctx context.Context, target *table.Table) error {
 	if err := c.CheckCommittable(ctx, target); err != nil {
 		return err
@@ -32,8 +33,8 @@ func (c *Committer) CheckRepointable(ctx context.Context, target *table.Table) e
 }
 
 // LoadBeforeRepoint loads the version that the catalog currently points to, so that the caller can compare it with the
-// target of Repoint. Unlike ReloadMain, it accepts a version that is older than the table that was passed to Begin.
-// That table is the target, which the catalog's version may precede without being stale.
+// target of Repoint. ReloadMain would reject that version as outdated if it is older than the target, because the
+// target is the table that was passed to Begin. LoadBeforeRepoint accepts it.
 func (c *Committer) LoadBeforeRepoint(ctx context.Context) (*table.Table, error) {
 	c.newest = version{}
 	return c.ReloadMain(ctx)

@@ -26,9 +26,9 @@ const (
 // resolveRejection determines the outcome of a request that the catalog has rejected. Most rejections are final, and it
 // returns them unchanged.
 //
-// The exception is 400 Bad Request, which some catalogs return for an outdated sequence number or format version. A
-// duplicate of an accepted request gets the same response. If the table has changed or cannot be loaded, such a
-// rejection is therefore resolved like a conflict.
+// The exceptions are 400 Bad Request and catalog.ErrInvalidUpdates, which some catalogs return for an outdated sequence
+// number or format version. A duplicate of an accepted request gets the same response. If the table has changed or
+// cannot be loaded, Committer.resolve therefore determines the outcome, as after a conflict.
 func (t *transaction) resolveRejection(ctx context.Context, req Request, rejection error) (verdict, error) {
 	c := t.committer
 	response, ok := errors.AsType[*catalog.CommitError](rejection)

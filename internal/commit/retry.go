@@ -15,7 +15,8 @@ const (
 	immediateRetries = 2                     // how many retries start without a backoff
 	backoffStep      = 10 * time.Millisecond // after n attempts, a later retry waits for up to n times this duration
 
-	// Bounds of the delay that is added to the backoff after a throttled request.
+	// Bounds of the extra delay before a commit request is retried after the catalog has throttled it. The catalog can
+	// ask for more.
 	minThrottleBackoff = 250 * time.Millisecond
 	maxThrottleBackoff = 8 * time.Second
 )
@@ -72,9 +73,10 @@ func (b *retryBudget) spend(cause error) (delay time.Duration, allowed bool) {
 // last attempt. checkLag returns nil if cause is not errLagging, or if another attempt may follow, so that the step
 // still commits if the lag ends.
 //
-// Unlike another writer's turn, lag can last for hours. checkLag therefore returns an error at the step's deadline or
-// last attempt, even though that discards the work. The error carries outcome.LimitationReplicationLag, so a scheduled
-// run reports the work as postponed, and fails only if the lag persists.
+// Unlike a wait for another writer, lag can last for hours. checkLag therefore returns an error at the step's deadline
+// or last attempt, even though that discards the work. The error carries outcome.LimitationReplicationLag, so that a
+// scheduled run fails only if the lag persists. Neither the deadline nor the limitation applies during
+// watchLateDeletes.
 func (c *Committer) checkLag(ctx context.Context, cause error) error {
 	if !errors.Is(cause, errLagging) {
 		return nil

@@ -29,7 +29,8 @@ type Round struct {
 	// Table is the version of the table that the work reads. With ClaimWork, it was loaded under the claim. With
 	// ClaimCommit, it is nil unless the work sets it.
 	Table *table.Table
-	// Files records what the work writes. The round deletes the files that it does not commit.
+	// Files records what the work writes. The round deletes the files that it does not commit, unless the outcome of a
+	// commit request is in doubt.
 	Files  *tableio.Files
 	Result result.Round // the round's entry in the step's report
 
@@ -42,10 +43,11 @@ type Round struct {
 	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a lost claim
 	cancelWork context.CancelCauseFunc // cancels the work's context; called when the claim is lost
 	backoffs   chan struct{}           // signals that the work is in a backoff, so that the hold may yield early
-	hold       *hold                   // nil while the claim is not held
+	hold       *hold                   // nil before acquire and after release; a yield leaves it set
 	holds      int                     // how often the claim was acquired
-	// commitHold is how long a hold lasts at least before it yields. It is zero until the round acquires the claim for
-	// finished work or for a retry. It is then MinCommitHold, and doubles whenever it was too short.
+	// commitHold is how long the round keeps the claim before it yields, even if Config.MaxHold is shorter. Only a
+	// backoff ends that time early. It is zero until the round acquires the claim for finished work or for a retry. It
+	// is then MinCommitHold, and doubles whenever it was too short to commit.
 	commitHold time.Duration
 }
 
@@ -86,8 +88,8 @@ func (r *Round) NewSnapshot() Change {
 }
 
 // label returns the name of the round in its snapshot's summary (history.KeyRound), such as "2" for a compaction, or
-// "manifests" and "manifests-2" for another step. The name is unique within a run, so that an earlier commit is never
-// mistaken for a commit whose outcome is unknown.
+// "manifests" and "manifests-2" for another step. The name differs from those of the run's earlier commits to the
+// table, so that an earlier commit is never mistaken for a commit whose outcome is unknown.
 func (r *Round) label() string {
 	switch step := r.committer.Result.Step; {
 	case step == result.StepCompact || step == result.StepPublish:
@@ -104,8 +106,8 @@ func (r *Round) label() string {
 // the deadline that it receives. Its success counts as progress, which restores the step's retries.
 //
 // If the round has to yield during effect, the context of effect is canceled with ErrYielded after yieldGrace. If the
-// round has already yielded, or the claim is no longer recent, Guard returns ErrYielded without calling effect.
-// Work.Prepare should return that error, which ends the round but not the step.
+// round has already yielded, or Claim.IsRecent is false, Guard returns an error that wraps ErrYielded without calling
+// effect. Work.Prepare should return that error, which ends the round but not the step.
 func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, deadline time.Time) error) error {
 	h := r.hold
 	deadline, err := h.verify(ctx)
@@ -124,9 +126,10 @@ func (r *Round) Guard(ctx context.Context, effect func(ctx context.Context, dead
 	return err
 }
 
-// CheckNotExpired tells a concurrent expiration from a broken table. It returns ErrInvalidated if one of the failures
-// is a missing file, and the snapshot that the work reads has expired. Other writers have then replaced and deleted the
-// file, and the work can be prepared again. Otherwise it returns nil.
+// CheckNotExpired finds out whether the work has failed to read a file because of a concurrent expiration, rather than
+// because the table is broken. It returns ErrInvalidated if one of the failures is a missing file, and the current
+// snapshot of r.Table has expired since. The work can then be prepared again on a newer snapshot. Otherwise it returns
+// nil.
 //
 // The round itself checks any error that Work.Prepare returns. Work calls CheckNotExpired for errors that it would only
 // report, such as those of single file groups.
@@ -143,8 +146,9 @@ func (r *Round) CheckNotExpired(ctx context.Context, failures ...error) error {
 	return nil
 }
 
-// execute runs the whole round. It prepares and commits the work, repairs late deletes if the work is at risk of them,
-// and finally deletes the files that were not committed.
+// execute runs the whole round. It prepares and commits the work. If other writers may still commit deletes against the
+// files that the work has replaced, it then calls watchLateDeletes. Finally, it deletes the files that are known not to
+// be committed.
 func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	t := &transaction{round: r, committer: r.committer, sampled: map[string]bool{}}
 	err := r.commit(ctx, t, scope, prepare)
@@ -178,7 +182,8 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	return err
 }
 
-// end releases the claim, cancels the work's context, and adds the round to the step's result.
+// end releases the claim, cancels the work's context, and adds the round to the step's result. If the round never got
+// the claim, or only watched for writers after a rewrite, end adds only its times.
 func (r *Round) end() {
 	r.release()
 	r.cancelWork(nil)
@@ -195,7 +200,7 @@ func (r *Round) end() {
 
 // classify wraps err, the error of the round's work, in ErrClaimLost if the claim was lost, because the loss may have
 // caused the error. ctx is the work's context. It returns err unchanged if the whole step was canceled, or if err
-// already describes the state of the table or its claim.
+// already wraps ErrIntegrity, ErrAmbiguous, ErrConflict or ErrClaimLost.
 func (r *Round) classify(ctx context.Context, err error) error {
 	if err == nil || r.stepCtx.Err() != nil || outcome.IsTerminal(err) {
 		return err
@@ -227,9 +232,9 @@ const (
 	maxCommitHold = 32 * time.Second
 )
 
-// acquire waits for the claim and starts a new hold, after ending any previous hold. It also decides when the new hold
-// yields to a waiting writer. finishing is true if the round has already done its work, and needs the claim only to
-// commit.
+// acquire waits for the claim, after releasing any claim that the round still has, and sets r.hold. It also decides how
+// soon the round will yield the new claim to a waiting writer. finishing is true if the round has already done its
+// work, and needs the claim only to commit.
 func (r *Round) acquire(finishing bool) error {
 	c := r.committer
 	r.release()
@@ -272,7 +277,8 @@ func (r *Round) acquire(finishing bool) error {
 	return nil
 }
 
-// release releases the claim if the round has a hold, and adds the duration of the hold to the round's result.
+// release releases the round's claim, if it has one, and adds the time for which the claim was held to the round's
+// result.
 func (r *Round) release() {
 	if r.hold == nil {
 		return
@@ -283,7 +289,8 @@ func (r *Round) release() {
 	r.hold = nil
 }
 
-// noteBackoff signals that the work is waiting to retry something, so that the hold may yield early. It never blocks.
+// noteBackoff signals that the work is waiting to retry something, so that the round may yield the claim before
+// Config.MaxHold has passed. It never blocks.
 func (r *Round) noteBackoff() {
 	select {
 	case r.backoffs <- struct{}{}:

@@ -45,8 +45,8 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 }
 
 // RunOnce makes at most one commit, of the work that prepare returns; see Work.Prepare. It calls prepare again in a new
-// round if other writers invalidate the work, or if prepare returns ErrYielded. It ignores Config.MaxRounds and
-// Config.BeforeRound, and otherwise returns the same errors as Run.
+// round if other writers invalidate the work, or if prepare returns ErrYielded. Unlike Run, it checks neither
+// Config.MaxRounds nor Config.BeforeRound before a round. Otherwise it returns the same errors as Run.
 func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(context.Context, *Round) (Prepared, error)) error {
 	for {
 		r := c.newRound()
@@ -62,11 +62,13 @@ func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(conte
 // orphans to the trash.
 func (c *Committer) AllowOvertime() { c.allowsOvertime = true }
 
-// IsOvertime reports whether the step is in the one extra round that may start after its time is up
-// (Config.BeforeRound). A step gets that round if its work was requeued, or if it has called AllowOvertime.
+// IsOvertime reports whether the step has started the one extra round that it may get after its time is up
+// (Config.BeforeRound). A step gets that round if the previous round ended with ErrRequeued, or if it has called
+// AllowOvertime.
 func (c *Committer) IsOvertime() bool { return c.isOvertime }
 
-// nextRound returns the number of the next round. Only rounds that acquire the claim count.
+// nextRound returns the number of the next round. It counts only the rounds that the step's result lists, which omits
+// those that never got the claim; see Round.end.
 func (c *Committer) nextRound() int { return len(c.Result.Rounds) + 1 }
 
 // CheckTime returns an error if the step should start no further work: ctx is done, or Config.BeforeRound reports that

@@ -33,8 +33,8 @@ type verdict struct {
 // send runs the last checks on the staged request, verifies the claim, and sends the request at most once. It returns
 // the request as it was sent, which may also attach the table's statistics, and what is known about its outcome.
 //
-// The error wraps ErrYielded or ErrClaimLost (nothing was sent), ErrConflict, ErrAmbiguous or the catalog's rejection.
-// The verdict is valid even with an error.
+// After a failed check, ErrYielded or ErrClaimLost, nothing was sent. A request that was sent may fail with
+// ErrConflict, ErrAmbiguous or the catalog's response. The verdict is valid even with an error.
 func (t *transaction) send(ctx context.Context) (req Request, v verdict, err error) {
 	req = *t.request
 	v = verdict{notApplied: true}
@@ -80,8 +80,8 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 // A requirement asserts only the snapshot ID of a ref. The catalog would let the request restore old retention
 // settings, or overwrite a tag that has replaced the branch.
 //
-// The check is for the first request, whose base can be as old as the round. It is skipped after a conflict, which has
-// reloaded the table.
+// The check matters most for the first request, which may be based on a table that was loaded when the round began. It
+// is skipped after a conflict, which has reloaded the table.
 func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, error) {
 	branch := branchview.Name(t.base)
 	if branch == table.MainBranch || t.conflicted {
@@ -101,9 +101,9 @@ func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, e
 		t.committer.Name(), history.HeadString(t.base), branch, history.Describe(current.CurrentSnapshot()), outcome.ErrConflict)
 }
 
-// checkBeforeSend reloads the table and calls SendChecker.CheckBeforeSend, if the request's Change implements it. It must finish by
-// the deadline. If the error wraps ErrConflict, it also returns the reloaded table, on which the caller rebases.
-// Otherwise the table is nil.
+// checkBeforeSend reloads the table and calls SendChecker.CheckBeforeSend, if the request's Change implements it. It
+// must finish by the deadline. If the error wraps ErrConflict, it also returns the reloaded table, on which the caller
+// rebases. Otherwise the table is nil.
 func (t *transaction) checkBeforeSend(ctx context.Context, deadline time.Time) (*table.Table, error) {
 	checker, ok := t.request.change.(SendChecker)
 	if !ok {
@@ -135,7 +135,8 @@ func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error
 	return current, err
 }
 
-// maxVerificationAge is how long a verification of the claim remains valid for sending a request.
+// maxVerificationAge is the longest time that may pass in verifyClaim after the claim was verified, while uploads
+// finish. After a longer wait, the claim is verified again before the commit request is sent.
 const maxVerificationAge = time.Second
 
 // verifyClaim verifies that the claim is still held, and waits until every file that the request references is

@@ -25,12 +25,13 @@ func isUpdateRejected(err error) bool {
 // new snapshots, as they do by default. Call it if the catalog rejects that update, or if the statistics are corrupt.
 func (c *Committer) StopInheritingStatistics() { c.skipStatistics = true }
 
-// withStatistics returns the request's updates. If they add a snapshot, it appends an update that attaches the table's
-// existing statistics file to that snapshot.
+// withStatistics returns the updates to send for req. If they add a snapshot, it appends an update that attaches the
+// statistics file of the nearest ancestor to that snapshot. It appends nothing if no ancestor has statistics, or after
+// StopInheritingStatistics.
 //
-// Queries would otherwise lose the statistics. Spark only uses the statistics of the snapshot that it scans. Trino uses
-// those of the nearest ancestor, but only until that ancestor expires. Partition statistics count files, so they are
-// not inherited.
+// Without that update, queries would lose the statistics. Spark only uses the statistics of the snapshot that it scans.
+// Trino uses those of the nearest ancestor, but only until that ancestor expires. Partition statistics count files, so
+// they are not inherited.
 func (c *Committer) withStatistics(ctx context.Context, req Request) ([]table.Update, error) {
 	add := slices.IndexFunc(req.staged.Updates, func(u table.Update) bool { return u.Action() == table.UpdateAddSnapshot })
 	meta := req.base.Metadata()

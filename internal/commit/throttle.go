@@ -38,9 +38,9 @@ func (t *transaction) awaitThrottling(ctx context.Context, req Request, response
 	}
 }
 
-// reloadAfterThrottling reloads the table once, to find out whether a throttled request was applied. If so, it sets t.applied.
-// Otherwise the reloaded table becomes the base of the next attempt. It ignores the cancellation of ctx, because the
-// outcome matters even to a step that is stopping.
+// reloadAfterThrottling reloads the table once, to find out whether a throttled request was applied. If so, it sets
+// t.applied. Otherwise it sets t.base to the reloaded table, on which the next attempt commits. It ignores the
+// cancellation of ctx, because the outcome matters even to a step that is stopping.
 func (t *transaction) reloadAfterThrottling(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.committer.cfg.ResolveTimeout)
 	defer cancel()

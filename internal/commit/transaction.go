@@ -181,9 +181,9 @@ func (t *transaction) loadUnderClaim(ctx context.Context) error {
 	return t.advance(ctx, current)
 }
 
-// advance makes current, a table that was just reloaded, the base of the next request. If the outcome of an earlier
-// request is unknown, advance first looks for that request's change in current. If the change is there, it sets
-// t.applied and leaves the base unchanged. The error wraps ErrAmbiguous if that search fails.
+// advance sets t.base, the version on which the next request commits, to current, a table that was just reloaded. If
+// the outcome of an earlier request is unknown, advance first looks for that request's change in current. If the change
+// is there, it sets t.applied and leaves t.base unchanged. The error wraps ErrAmbiguous if that search fails.
 func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 	if req := t.inDoubt; req != nil {
 		applied, id, err := req.change.IsApplied(ctx, *req, current)
@@ -206,9 +206,9 @@ func (t *transaction) advance(ctx context.Context, current *table.Table) error {
 	return nil
 }
 
-// stage builds t.request, the request that commits the work on t.base. It first checks that the table may still be
-// changed and that the work's files still exist. It rebases the work if the table has changed since the work was
-// prepared or last rebased. If the table is unchanged, it keeps an existing request.
+// stage builds t.request, the request that commits the work on t.base. Once per acquisition of the claim, it first
+// checks that no other system controls the table, and calls confirmStorage. It rebases the work if the table has
+// changed since the work was prepared or last rebased. If the table is unchanged, it keeps an existing request.
 func (t *transaction) stage(ctx context.Context) error {
 	// Check ownership and files once per hold. A writer that bypasses the catalog causes no conflict, and may have
 	// committed during the work.

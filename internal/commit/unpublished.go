@@ -16,9 +16,9 @@ import (
 	"compactor/internal/outcome"
 )
 
-// maxAwaitedRetention is the longest retention of an unpublished branch for which maintenance quietly waits until
-// expiration drops the branch. Postponing maintenance for longer needs the operator's attention, even though the branch
-// will expire some day.
+// maxAwaitedRetention limits how long maintenance waits, without an error, for expiration to drop an unpublished
+// write-audit-publish branch. If the branch's maximum age is longer, the wait needs the operator's attention, even
+// though the branch will expire some day.
 const maxAwaitedRetention = 14 * 24 * time.Hour
 
 // UnpublishedError means that a step must wait, because a commit to main would keep a write-audit-publish job from
@@ -40,8 +40,9 @@ func (e *UnpublishedError) Error() string { return e.reason + ": " + outcome.Err
 // Unwrap returns ErrSkipped.
 func (e *UnpublishedError) Unwrap() error { return outcome.ErrSkipped }
 
-// checkPublished returns an *UnpublishedError if Config.WaitsForPublish is set and a commit would make a
-// write-audit-publish job fail. The repair of late deletes is exempt, because no later run could do that work.
+// checkPublished returns an error that wraps an *UnpublishedError if Config.WaitsForPublish is set and a commit would
+// make a write-audit-publish job fail. The commits of watchLateDeletes are exempt, because no later run could make up
+// for them.
 func (c *Committer) checkPublished(tbl *table.Table) error {
 	if !c.cfg.WaitsForPublish || c.isWatchingLateDeletes {
 		return nil

@@ -21,7 +21,7 @@ type CheckResult struct {
 	// SnapshotID is the snapshot on which the results can be committed. SequenceNumber is that of the snapshot whose
 	// files were read, and becomes the data sequence number of the outputs. Rebase advances only SnapshotID.
 	SnapshotID, SequenceNumber int64
-	// UnusedDeletes are the delete files that apply to no data file after the commit.
+	// UnusedDeletes are the delete files that the commit removes, because they then apply to no data file.
 	UnusedDeletes []iceberg.DataFile
 }
 
@@ -30,8 +30,8 @@ type CheckResult struct {
 //
 //  1. Each input is live in the plan's snapshot, with exactly the deletes that were applied.
 //  2. Input rows minus independently counted deleted rows equal output rows.
-//  3. A group passes Verify if Options.Verify is set, or if the bounds or null counts in the manifest entries of its
-//     outputs contradict those of its inputs.
+//  3. The outputs have the same values as the inputs, as Verify checks. Unless Options.Verify is set, this is checked
+//     only for groups in which the bounds or null counts of the outputs contradict those of the inputs.
 //  4. No delete file to be removed applies to a remaining data file.
 //
 // Check also sets the row counts in results. If a check fails, the error wraps outcome.ErrIntegrity and nothing may be
@@ -200,8 +200,8 @@ func checkInputs(planned *planner.Plan, g planner.Group) error {
 	return nil
 }
 
-// sameDeletes reports whether a and b hold the same delete files. Successive plans share entries,
-// so comparing pointers usually suffices.
+// sameDeletes reports whether a and b hold the same delete files. It first compares pointers, which usually suffices,
+// because successive plans reuse their snapshot.Entry values.
 func sameDeletes(a, b snapshot.Applied) bool {
 	if a.Vector == b.Vector && slices.Equal(a.Positional, b.Positional) && slices.Equal(a.Equality, b.Equality) {
 		return true

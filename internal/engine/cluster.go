@@ -30,8 +30,8 @@ func rankSample(g planner.Group) (files []snapshot.File) {
 	return files
 }
 
-// withClusterRanks returns a copy of order whose clustering curves are ready for sorting. A curve places a row by the
-// ranks of its values in a sample, so withClusterRanks reads the clustering columns from some files of g. It reads
+// withClusterRanks returns a copy of order whose Hilbert or Z-order curves are ready for sorting. A curve places a row
+// by how its values rank in a sample, so withClusterRanks reads the clustering columns from some files of g. It reads
 // nothing if order has no curve.
 func withClusterRanks(ctx context.Context, src datafile.Source, g planner.Group, order rowsort.Order, memory groupMemory) (_ rowsort.Order, err error) {
 	keys := slices.Clone(order.Keys)
@@ -46,7 +46,8 @@ func withClusterRanks(ctx context.Context, src datafile.Source, g planner.Group,
 	return rowsort.Order{Keys: keys}, nil
 }
 
-// rank samples the columns of curve from files, and returns a copy of curve that ranks values by that sample.
+// rank reads a sample of the values of curve's columns from files. It returns a copy of that Hilbert or Z-order curve
+// which places a row by how its values rank in the sample.
 func rank(ctx context.Context, src datafile.Source, files []snapshot.File, curve *rowsort.Curve, memory groupMemory) (*rowsort.Curve, error) {
 	storage, err := src.Open(ctx)
 	if err != nil {

@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// minRecheckedRows and maxRecheckStride size the sample with which a conversion is checked unless Options.Verify is
-	// set. In each partition, the keys of about minRecheckedRows rows are matched a second time, and those of at least
-	// one in every maxRecheckStride files.
+	// minRecheckedRows and maxRecheckStride size the sample of data files in which a second implementation matches the
+	// equality deletes again, to check a conversion. The sample has every nth file of a partition. n is 1 plus the
+	// partition's rows divided by minRecheckedRows, but at most maxRecheckStride.
 	minRecheckedRows = 1 << 20
 	maxRecheckStride = 8
 	// positionsPerWrite is the number of deleted positions that a conversion collects in memory before it writes them.
@@ -38,7 +38,8 @@ type Conversion struct {
 	// Covered are the data files that do not need their equality deletes after the commit.
 	Covered []snapshot.File
 	// Unread are the data files that could not be converted, and still need their equality deletes. Skipped lists those
-	// that are missing, corrupt or unsupported. Failed has an error for each partition that failed for another reason.
+	// for which the file or one of its delete files is missing, corrupt or unsupported. Failed has an error for each
+	// partition that failed for another reason.
 	Unread  []snapshot.File
 	Skipped []SkippedFile
 	Failed  []error
@@ -55,16 +56,16 @@ type convertedFile struct {
 }
 
 // ConvertDeletes finds the rows that equality deletes remove from inputs, and writes position deletes or deletion
-// vectors for those rows. inputs is the result of [planner.NextConversion]. Only key columns are read, and no data file
-// is rewritten.
+// vectors for those rows. inputs is the result of [planner.NextConversion]. Of the data files, only the key columns are
+// read, and none is rewritten.
 //
 // For example, a data file has the IDs 10 to 14 at positions 0 to 4. A position delete removes position 1, and equality
 // deletes remove the IDs 11 and 13. In format version 2, the new position delete file lists only position 3. In version
 // 3, the new deletion vector has positions 1 and 3, because it replaces the existing deletes.
 //
-// All new deletes are read back, and the keys of a sample of the files are matched a second time. With Options.Verify,
-// the sample has all files, and column bounds rule out none. A mismatch wraps outcome.ErrIntegrity. Other failures to
-// convert a partition are reported in the Conversion.
+// All new deletes are read back, and a second implementation repeats the matching for a sample of the files. A mismatch
+// wraps outcome.ErrIntegrity. Other failures to convert a partition are reported in the Conversion. With
+// Options.Verify, the sample has all files, and even files whose column bounds show that no key can match are read.
 //
 // The table is not changed. The caller must delete the files that are created through files and that it does not
 // commit.
@@ -177,9 +178,10 @@ func (r *Rewriter) convertPartition(ctx context.Context, tbl *table.Table, files
 	return out, err
 }
 
-// recheckSample returns the files of a partition whose keys are matched a second time, to check a conversion. With
-// Options.Verify, these are all files. Otherwise they are evenly spaced: every fifth file of a partition with 5 million
-// rows, for example. The sample includes the first file, which is the oldest, so all deletes apply to it.
+// recheckSample selects the data files of a partition in which a second implementation matches the equality deletes
+// again, to check a conversion. With Options.Verify, it selects all files. Otherwise they are evenly spaced: every
+// fifth file of a partition with 5 million rows, for example. The sample includes the first file, which is the oldest,
+// so every equality delete of the partition is checked against some file.
 func (r *Rewriter) recheckSample(files []snapshot.File) (sample []snapshot.File) {
 	if r.opts.Verify {
 		return files
@@ -210,9 +212,9 @@ func newConversionWriter(ctx context.Context, tbl *table.Table, files *tableio.F
 	return conversionWriter{tbl: tbl, storage: storage, vectors: tbl.Metadata().Version() >= 3}, nil
 }
 
-// write writes the delete files that files need so that all rows in deleted are deleted by position, and reads them
-// back. files must share a partition, and deleted has their rows by path. The result has an element for each file whose
-// existing position deletes or deletion vector lack any of those rows.
+// write writes new position deletes or deletion vectors for files, and reads them back. deleted has all rows that must
+// then be deleted by position, by data file path. files must share a partition. The result has an element for each data
+// file that needed new deletes, because its existing ones lack some of those rows.
 func (w conversionWriter) write(ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap) (outputs []convertedFile, err error) {
 	existing, err := readDeletedRows(ctx, w.storage, files, writerDeletes)
 	if err != nil {

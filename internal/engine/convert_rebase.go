@@ -18,13 +18,14 @@ import (
 // Rebase returns the changes that commit c on head, a plan of the current snapshot of tbl. The changes add the new
 // delete files, and remove the equality deletes that no data file needs any longer. No keys are read again.
 //
-// covered records the data files that earlier commits have converted. The caller must have advanced it to the snapshot
-// that c was converted from. Commits since that snapshot are handled as follows:
+// covered records the data files that earlier commits have converted. The caller must have called its Advance method
+// with the table that c was converted from. Commits since then are handled as follows:
 //
 //   - New data files and new equality deletes are left alone.
 //   - A deletion vector that another writer has added is merged into the new vector.
 //   - The deletes of a removed data file are dropped. Its replacement keeps the equality deletes it needs.
-//   - After a rollback or a format upgrade, the error wraps ErrChanged.
+//   - After a rollback or a format upgrade, or if a data file that gets new deletes was removed and added again, the
+//     error wraps ErrChanged.
 func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, covered *snapshot.Coverage) (manifest.FileChanges, error) {
 	// A rollback may have undone equality deletes, which the new position deletes would make permanent. A format
 	// upgrade requires another kind of delete file.
@@ -47,8 +48,11 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	}
 
 	changes := manifest.FileChanges{SnapshotID: head.SnapshotID, Remove: converted, Operation: deleteOperation(tbl)}
+
+	// If the equality deletes are older than any running job, every running rewrite has read them. The operation can
+	// then be replace, which every streaming reader skips.
 	if !head.Snapshot.HasEqualityDeletesSince(tbl, head.Request.Options.Now.Add(-history.MaxJobDuration)) {
-		changes.Operation = table.OpReplace // Every running rewrite has read the equality deletes, and every stream skips a replace.
+		changes.Operation = table.OpReplace
 	}
 
 	// Data files may share a new delete file, which is added once. A new deletion vector contains the earlier deletes
@@ -66,8 +70,9 @@ func (c *Conversion) Rebase(ctx context.Context, tbl *table.Table, files *tablei
 	return changes, nil
 }
 
-// deleteOperation returns the operation, overwrite or delete, for a snapshot that expresses recent deletes as new
-// position deletes. It repeats the latest such operation in the branch's history, and defaults to overwrite.
+// deleteOperation returns the operation, overwrite or delete, for a snapshot that adds position deletes for rows that
+// another writer has recently deleted, as a conversion does. It returns whichever of the two occurred last in the
+// branch's history, and defaults to overwrite.
 //
 // The operation must not be replace. A concurrent rewrite by Iceberg Java relies on newer equality deletes to stay, and
 // looks for new position deletes only in overwrite and delete snapshots. After a replace, that rewrite would commit and

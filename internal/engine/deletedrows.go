@@ -14,11 +14,12 @@ import (
 	"compactor/internal/parallel"
 )
 
-// deleteReaders is the number of delete files that are decoded concurrently. Each may hold several
-// megabytes, so hiding latency is left to the read-ahead cache.
+// deleteReaders is the number of position delete files or Puffin files that are decoded concurrently. It is low because
+// each may take several megabytes of memory. The read-ahead cache hides the latency of the downloads instead.
 const deleteReaders = 8
 
-// deleteReader is one implementation of reading position delete files and deletion vectors.
+// deleteReader is a pair of functions that read position delete files and deletion vectors. A rewrite and its checks
+// use different pairs, writerDeletes and auditDeletes, so that a bug in one shows as a mismatch.
 type deleteReader struct {
 	// positions visits each record of a position delete file.
 	positions deletefile.Reader

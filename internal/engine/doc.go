@@ -22,13 +22,13 @@
 //
 // # Convergence
 //
-// The plan for a table that was just compacted is empty, for three reasons. Output sizes are within
-// [MinFileSize, MaxFileSize] whenever the total allows it. A group is planned only if it makes
-// progress: fewer files, fewer oversized files, deletes applied, or a move to the current partition
-// spec. A remainder below MinFileSize is skipped until more small files arrive.
+// After a complete compaction, planning the table again should find nothing to do, for three reasons. Output sizes are
+// between the planner's MinFileSize and MaxFileSize whenever the total allows it. Unless the options force a rewrite, a
+// group is planned only if it makes progress, such as fewer files, fewer oversized files, deletes applied, or a move to
+// the current partition spec. A remainder below MinFileSize is skipped until more small files arrive.
 //
 // # Errors
 //
-// [outcome.ErrIntegrity] reports a row count or checksum mismatch, which needs investigation. After any
-// other error the table is unchanged and the call can be retried.
+// [outcome.ErrIntegrity] reports a failed check, such as a row count or checksum mismatch, which needs investigation.
+// After any other error the table is unchanged and the call can be retried.
 package engine

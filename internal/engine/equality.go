@@ -27,12 +27,14 @@ const (
 	// keyShards is the number of maps among which the keys of equality deletes are divided, so that workers can add
 	// keys concurrently.
 	keyShards = 64
-	// keysPerInsert is the number of deleted keys that a worker collects for one of those maps before it locks the map.
+	// keysPerInsert is the number of equality delete keys that a worker collects before it locks a map and inserts
+	// them.
 	keysPerInsert = 256
-	// keyBytes estimates the memory that one deleted key takes in a map, including room for the map to grow.
+	// keyBytes estimates the memory that one key of an equality delete takes in a map, including room for the map to
+	// grow.
 	keyBytes = 64
-	// keyReadBytes is the least memory that is reserved for decoding key columns. minKeyMemory is the least that is
-	// reserved for the maps of deleted keys.
+	// keyReadBytes is the least memory that matching equality deletes reserves for decoding key columns. minKeyMemory
+	// is the least that it reserves for holding the deleted keys.
 	keyReadBytes = 32 << 20
 	minKeyMemory = 16 << 20
 )
@@ -72,15 +74,17 @@ type equalityKeySet struct {
 	nullLevels []uint64
 }
 
-// keyShard holds the part of an equalityKeySet that shardOf assigns to it. Each shard has its own lock.
+// keyShard holds a part of the deleted keys of an equalityKeySet, selected by their hash. Each shard has its own lock,
+// so that workers can add keys concurrently.
 type keyShard struct {
 	mu          sync.Mutex
 	maxSequence map[xxh3.Uint128]int64 // by key hash: the highest sequence number of a delete
 	filter      keyFilter              // built from maxSequence once all keys are loaded
 }
 
-// shardOf returns the index of the keyShard that holds a key hash. It uses bits that keyFilter does not use and that
-// hardly affect inPass, so that keys spread evenly over the shards and within each filter.
+// shardOf returns the index of the keyShard that holds a key hash. It uses bits of the hash that play no part in the
+// shard's Bloom filter, and hardly any in dividing keys that do not fit in memory. Keys therefore spread evenly over
+// the shards and within each filter.
 func shardOf(key xxh3.Uint128) uint64 { return key.Lo >> 56 % keyShards }
 
 // add records that keys were deleted at the given sequence number. It is safe for concurrent use.
@@ -95,8 +99,8 @@ func (s *keyShard) add(keys []xxh3.Uint128, sequence int64) {
 	}
 }
 
-// keyFilter is a Bloom filter of deleted keys, with 16 bits per key. It rules out 99% of the keys that were not
-// deleted, each of which would cost a cache miss in the much larger map.
+// keyFilter is a Bloom filter of the keys of equality deletes, with 16 bits per key. It rules out about 99% of the keys
+// that were not deleted, each of which would cost a cache miss in the much larger map.
 type keyFilter []uint64
 
 func newKeyFilter(keys map[xxh3.Uint128]int64) keyFilter {
@@ -108,7 +112,7 @@ func newKeyFilter(keys map[xxh3.Uint128]int64) keyFilter {
 	return f
 }
 
-// locate returns the index of the word of f that represents key, and the bits that key sets in that word.
+// locate returns where key belongs in the Bloom filter f: the index of a 64-bit word, and the bits that key sets in it.
 func (f keyFilter) locate(key xxh3.Uint128) (word, mask uint64) {
 	word, _ = bits.Mul64(key.Hi, uint64(len(f)))
 	return word, 1<<(key.Hi&63) | 1<<(key.Hi>>6&63) | 1<<(key.Hi>>12&63)
@@ -126,7 +130,7 @@ func (f keyFilter) mayContain(key xxh3.Uint128) bool {
 // and key 8 at 5. A data file with sequence number 4 loses both keys, and one with 5 loses only key 7.
 //
 // Keys that do not fit in memory are divided by hash and processed in several passes, each of which reads all files. At
-// 64 bytes each, 10 million keys need 610 MiB, so they take four passes with 175 MiB.
+// 64 bytes each, 10 million keys need 610 MiB, so they take four passes if only 175 MiB are available.
 //
 // A second matcher exists on purpose, because a wrong match loses rows and no count would reveal it: equalityChecker
 // repeats the work in every Check. The two must share neither matching nor decoding.
@@ -140,8 +144,9 @@ type equalityMatcher struct {
 }
 
 // withKeyMemory reserves the memory for matching the equality deletes of files, and calls match while it holds that
-// memory. keyMemory is the number of bytes that match may fill with deleted keys: enough for all keys if half of the
-// group's share allows it, and at least minKeyMemory. pool provides the workers that decode key columns.
+// memory. keyMemory is the number of bytes that match may fill with deleted keys: enough for all keys, up to half of
+// the memory that each concurrent group may use, and at least minKeyMemory. pool provides the workers that decode key
+// columns.
 func (r *Rewriter) withKeyMemory(ctx context.Context, files []snapshot.File, match func(keyMemory int64, pool *parallel.Pool) error) error {
 	keyMemory := max(minKeyMemory, min(keyBytes*countKeys(snapshot.EqualityDeletes(files)), r.groupShare()/2))
 	return r.withScanPool(ctx, keyMemory, keyReadBytes, func(pool *parallel.Pool) error { return match(keyMemory, pool) })
@@ -214,8 +219,8 @@ func (m *equalityMatcher) apply(ctx context.Context, files []snapshot.File, keyM
 	return nil
 }
 
-// load reads the equality delete file d, and adds the keys that belong to the current pass to the key set for its
-// partition and columns.
+// load reads the equality delete file d, and adds its keys to the equalityKeySet for its partition and key columns. If
+// the keys do not all fit in memory, it adds only those that inPass selects.
 func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 	scope := d.Scope()
 	if spec := m.readers.tbl.Metadata().PartitionSpecByID(d.Spec()); spec != nil && spec.IsUnpartitioned() {
@@ -240,7 +245,8 @@ func (m *equalityMatcher) load(ctx context.Context, d *snapshot.Entry) error {
 }
 
 // addKeys adds decoded rows of an equality delete file with the given sequence number to set. keys has a vector for
-// each key column. Keys that belong to another pass are ignored. It is safe for concurrent use.
+// each key column. If the keys do not all fit in memory, it adds only those that inPass selects. It is safe for
+// concurrent use.
 func (m *equalityMatcher) addKeys(set *equalityKeySet, sequence int64, rows int, keys []*column.Vector) {
 	var pending [keyShards][]xxh3.Uint128
 	nullLevels := make([]uint64, len(keys))
@@ -295,9 +301,9 @@ func newKeyHasher(columns *schema.Schema, keys []*column.Vector) func(row int) x
 	}
 }
 
-// nullLevel tells whether the nested key column i of a row is null itself or lies in a null struct. It returns 1
-// shifted left by the Parquet definition level of the null. It returns 0 if the value is not null, or if the column is
-// not nested.
+// nullLevel tells a null key column from a key column in a null struct, on which readers disagree. If column i of the
+// given row of keys is null, it returns a mask with bit n set, where n is the Parquet definition level of the null. It
+// returns 0 if the value is not null, or if the column is not in a struct.
 func (s *equalityKeySet) nullLevel(keys []*column.Vector, i, row int) uint64 {
 	if _, isPresent := keys[i].Value(row); isPresent || len(s.columns.Columns()[i].Path) == 1 {
 		return 0
@@ -318,8 +324,8 @@ func (s *equalityKeySet) checkNulls(keys []*column.Vector, row int) error {
 	return nil
 }
 
-// inPass reports whether a deleted key is loaded in the current pass. If the keys do not fit in memory together, each
-// belongs to exactly one of several passes.
+// inPass reports whether a deleted key is among those that m loads now. If the keys do not fit in memory together, m
+// reads the files in several passes, and each key belongs to exactly one pass, by its hash.
 func (m *equalityMatcher) inPass(key xxh3.Uint128) bool {
 	return m.passes == 1 || key.Lo%m.passes == m.pass
 }

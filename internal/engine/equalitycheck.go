@@ -16,9 +16,10 @@ import (
 	"compactor/internal/parquet/audit"
 )
 
-// equalityChecker finds the rows that equality deletes remove, to check the result of equalityMatcher. It reads and
-// hashes keys with package audit, and takes the deletes of a file from the plan instead of deriving them from
-// partitions. It is an independent verifier, so the two must not be merged.
+// equalityChecker finds the rows that equality deletes remove, to check the rows that equalityMatcher has found for a
+// rewrite or a conversion. The two must not share code, or a bug could confirm itself. It therefore reads and hashes
+// keys with package audit, a separate Parquet reader. It also takes the deletes of a file from the plan instead of
+// deriving them from partitions.
 type equalityChecker struct {
 	auditor
 	keyMemory int64                         // bytes for the deleted keys of one pass
@@ -28,8 +29,8 @@ type equalityChecker struct {
 // auditDeletedRows returns the rows that deletes of any kind remove from files, by data file path. It serves the
 // checks, so it does not use the code with which a rewrite finds those rows.
 //
-// found is what a rewrite or a conversion has found, or nil. If it differs for any of files, the error wraps
-// outcome.ErrIntegrity.
+// found has the deleted rows according to a rewrite or a conversion, or is nil. If they differ for any of files, the
+// error wraps outcome.ErrIntegrity.
 func (r *Rewriter) auditDeletedRows(ctx context.Context, a auditor, files []snapshot.File, found map[string]*deletefile.Bitmap) (map[string]*deletefile.Bitmap, error) {
 	deleted, err := readDeletedRows(ctx, a.storage, files, auditDeletes)
 	if err != nil {
@@ -152,18 +153,19 @@ type checkedShard struct {
 	mu        sync.Mutex
 	deletedAt map[audit.Key]int64 // the highest sequence number at which each key was deleted
 	// candidates is a bit set in which each deleted key sets one bit. A row whose bit is clear is not deleted. The set
-	// fits in the CPU's cache, and spares most rows the lookup in the map.
+	// is far smaller than the map, and spares most rows a lookup there.
 	candidates []uint8
 }
 
-// candidate returns the byte of s.candidates and the bit in it that represent key.
+// candidate returns the byte and the bit that represent key in s.candidates, a bit set that rules out most keys that
+// are not deleted.
 func (s *checkedShard) candidate(key audit.Key) (at *uint8, bit uint8) {
 	n := key[1] / keyShards
 	return &s.candidates[n/8&uint64(len(s.candidates)-1)], 1 << (n % 8)
 }
 
-// add records that keys were deleted at the given sequence number, and ignores those that belong to another pass. keys
-// must not be empty. It is safe for concurrent use.
+// add records that keys were deleted at the given sequence number. If k holds only a part of all keys, to save memory,
+// add ignores the other keys. keys must not be empty. It is safe for concurrent use.
 func (k *checkedKeys) add(keys []audit.Key, sequence int64) {
 	byShard := make([][]int32, keyShards)
 	for i, key := range keys {

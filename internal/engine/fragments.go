@@ -9,10 +9,11 @@ import (
 // A small output row group is worth encoding again as part of a larger one if metadata and dictionaries take much of
 // its size.
 const (
-	// maxFragmentChunkBytes is the average size of column chunks below which a small row group is always worth merging.
+	// maxFragmentChunkBytes is the average size of column chunks below which a small output row group consists largely
+	// of metadata, and is worth merging with its neighbors.
 	maxFragmentChunkBytes = 4 << 10
-	// minFragmentDictionaryPercent is the percentage of its page bytes that dictionaries must exceed for a small row
-	// group with larger chunks to be worth merging.
+	// minFragmentDictionaryPercent is the percentage of a small output row group's page bytes that dictionaries must
+	// exceed for it to be worth merging with its neighbors. It matters only above maxFragmentChunkBytes.
 	minFragmentDictionaryPercent = 10
 )
 
@@ -20,8 +21,8 @@ const (
 // merged into one row group before they are written.
 //
 // Fragments arise when rows fill the memory for a row group but shrink a lot when they are encoded. That happens to
-// values that gain a dictionary, and to wide tables, whose decoded rows and parsed footers can be a hundred times
-// larger than their pages.
+// values that become dictionary-encoded, and to wide tables, whose decoded rows and parsed footers can be a hundred
+// times larger than their pages.
 type fragmentBuffer struct {
 	limits   rowGroupLimits
 	maxBytes int64 // memory for the fragments
@@ -30,21 +31,21 @@ type fragmentBuffer struct {
 	rows, bytes int64 // totals of list
 }
 
-// accepts reports whether an encoded row group is worth merging with its neighbors. Metadata or dictionaries must take
-// much of its size, and there must be room to merge two row groups like it.
+// accepts reports whether an encoded output row group is worth buffering, to merge it with its neighbors. Metadata or
+// dictionaries must take much of its size, and two row groups like it must be small enough to be merged.
 func (b *fragmentBuffer) accepts(built *splice.Built) bool {
 	isWasteful := built.ChunkBytes() < maxFragmentChunkBytes || 100*built.DictionaryBytes() > minFragmentDictionaryPercent*built.PageBytes
 	return isWasteful && b.allows(2*built.Rows, 2*built.Size)
 }
 
-// fits reports whether built can join the buffered row groups without exceeding their memory or the preferred length of
-// the merged row group.
+// fits reports whether built can be merged with the buffered row groups. Together, they must fit in b's memory, and
+// have no more rows than an output row group should have.
 func (b *fragmentBuffer) fits(built *splice.Built) bool {
 	return b.allows(b.rows+built.Rows, b.bytes+built.Size)
 }
 
-// allows reports whether a merged row group with the given totals would fit in b's memory, and have at most the
-// preferred length.
+// allows reports whether a merged row group with the given totals would fit in b's memory, and have no more rows than
+// an output row group should have.
 func (b *fragmentBuffer) allows(rows, bytes int64) bool {
 	return bytes <= b.maxBytes && rows <= b.limits.preferredRows(float64(bytes)/float64(rows))
 }
@@ -55,15 +56,15 @@ func (b *fragmentBuffer) add(built *splice.Built) {
 	b.bytes += built.Size
 }
 
-// take removes and returns all fragments.
+// take empties b, and returns the small row groups that it has buffered.
 func (b *fragmentBuffer) take() fragments {
 	list := b.list
 	*b = fragmentBuffer{limits: b.limits, maxBytes: b.maxBytes}
 	return list
 }
 
-// fragments is a list of consecutive small row groups that are already encoded. It implements rows by merging them into
-// one row group.
+// fragments is a list of consecutive small row groups that are already encoded. It implements the interface rows by
+// merging them into one row group.
 type fragments []splice.Fragment
 
 func (f fragments) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

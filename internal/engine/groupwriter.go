@@ -23,8 +23,9 @@ import (
 	"compactor/internal/planner"
 )
 
-// groupWriter holds the state of one attempt to write the outputs of a group. Row groups flow from the reader through pack or
-// sort to the queue, which encodes them and passes them to the output writer.
+// groupWriter holds the state of one attempt to rewrite a file group. An inputReader loads the input row groups, and
+// the method pack or sort arranges their rows into output row groups. An outputQueue encodes those concurrently, and
+// passes them to an outputWriter, which writes the files.
 type groupWriter struct {
 	attempt
 
@@ -49,12 +50,12 @@ type groupWriter struct {
 // attempt holds the settings with which a group is rewritten again, after earlier attempts have failed. The zero value
 // is the first attempt.
 type attempt struct {
-	leastMemory      int64 // live bytes to reserve at least
+	leastMemory      int64 // least bytes to reserve, without the garbage collector's headroom
 	mixesNullability bool  // the inputs differ in which columns are required, so the table's schema decides
 }
 
-// tableSettings caches the output schema and the writer options of a table for all groups of a call, because computing
-// them costs more than rewriting a tiny group does.
+// tableSettings caches the output schema and the writer options of a table for all groups of one call of Rewrite,
+// because computing them costs more than rewriting a tiny group does.
 type tableSettings struct {
 	once sync.Once
 	// stored has the fields of the outputs without and with row lineage, under the names that files use.
@@ -161,8 +162,9 @@ func (w *groupWriter) preferredRows() int64 {
 	return w.limits.preferredRows(w.queue.forecast.sizer.bytesPerRow)
 }
 
-// prepare sets up the reader and the writer of w. deleted has the rows to omit, by input path. It is nil for a group
-// without equality deletes, and prepare then reads the position deletes itself.
+// prepare creates w.reader, which loads the input files, and w.output, which writes the output files. deleted has the
+// rows to omit, by input path. It is nil for a group without equality deletes, and prepare then reads the position
+// deletes itself.
 func (w *groupWriter) prepare(ctx context.Context, src datafile.Source, deleted map[string]*deletefile.Bitmap) error {
 	stored, opts, err := w.rewriter.settings.get(w.tbl, w.group)
 	if err != nil {
@@ -222,7 +224,8 @@ func (w *groupWriter) prepare(ctx context.Context, src datafile.Source, deleted 
 	return nil
 }
 
-// Reasons for not using a server-side copy. Package splice defines more.
+// Reasons why a row group is downloaded and spliced instead of being copied server-side by the object store. Package
+// splice defines more.
 const (
 	ruleSmallRowGroups  parquet.Rule = "row groups are small"
 	ruleLargeRowGroups  parquet.Rule = "row groups too large for the target file size"
@@ -231,9 +234,10 @@ const (
 	ruleCopyUnsupported parquet.Rule = "the object store does not support server-side copies"
 )
 
-// prepareCopies lets the reader select row groups for server-side copies, if the group has a large file and the
-// options, the table and the object store allow copies. If one of those three rules them out, it records the reason for
-// Result.NotCopied, unless copies are turned off.
+// prepareCopies enables server-side copies, in which the object store copies row groups into an output without a
+// download. It does nothing if the group has no large file, or if the mode is splice.CopyNever. If Options.Recompress,
+// the table's row group settings or the object store rule out copies, it records the reason for Result.NotCopied
+// instead.
 func (w *groupWriter) prepareCopies() error {
 	isLarge := func(f snapshot.File) bool {
 		return f.Data.FileSizeBytes() > maxWholeFetchBytes || w.opts.CopyMode == splice.CopyAlways
@@ -269,7 +273,7 @@ func (w *groupWriter) prepareCopies() error {
 }
 
 // write reads all inputs of the group and writes its output files. One goroutine reads row groups ahead, and another
-// packs or sorts them and queues them for encoding. The first error stops both.
+// bin-packs or sorts them and queues them for encoding. The first error stops both.
 func (w *groupWriter) write(ctx context.Context) error {
 	rowGroups := make(chan inputRowGroup)
 	work, ctx := errgroup.WithContext(ctx)
@@ -321,16 +325,17 @@ func (w *groupWriter) write(ctx context.Context) error {
 }
 
 // needsMeasurement reports whether the first output row group must be encoded and measured before others are started,
-// because the size of the inputs is too poor an estimate. That has two causes. Without compression or dictionaries, row
-// groups may grow far beyond the memory planned for them. And a file with only a few row groups cannot make up for a
-// misjudged one.
+// because the size of the inputs predicts that of the outputs too poorly. That has two causes. Without compression or
+// dictionaries, row groups may grow far beyond the memory planned for them. And a file with only a few row groups
+// cannot make up for a misjudged one.
 func (w *groupWriter) needsMeasurement() bool {
 	mayExpand := w.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(w.tbl.Properties())
 	hasFewPerFile := w.group.Outputs > 1 && w.limits.bytes > w.group.Target().Size/4
 	return mayExpand || hasFewPerFile
 }
 
-// takePending removes and returns the pending row groups. The caller must release their cost from w.share.inputs.
+// takePending removes and returns the input row groups that have been collected in w.pending. Once they are processed,
+// the caller must release their memory, the result's cost, from w.share.inputs.
 func (w *groupWriter) takePending() pendingInputs {
 	pending := w.pending
 	w.pending = pendingInputs{}
@@ -349,7 +354,8 @@ func (w *groupWriter) reportWritten(rows int64) {
 	w.reportProgress(rows)
 }
 
-// reportProgress tells Options.Progress, if it is set, that done of the group's live rows have been processed.
+// reportProgress calls Options.Progress, if it is set. done is the number of the group's live rows that count as
+// processed.
 func (w *groupWriter) reportProgress(done int64) {
 	g, total := w.group, w.output.sizer.rowsTotal
 	if report := w.rewriter.opts.Progress; report != nil {

@@ -60,7 +60,8 @@ func (w *groupWriter) isTooCoarse(rg splice.RowGroup) bool {
 }
 
 // addPart adds rg, an input row group or a part of one, to the output row group being assembled. If that row group is
-// complete without rg, addPart first writes it, and closes the file if that is full.
+// already large enough, addPart first queues it for writing, and closes the output file if it is full. rg then starts
+// the next row group.
 func (w *groupWriter) addPart(ctx context.Context, rg splice.RowGroup) error {
 	pending := &w.pending
 	exceedsLimit := pending.rows+rg.Rows() > w.limits.rows || pending.bytes+rg.Bytes() > w.limits.bytes || pending.metadata > w.memory.output
@@ -78,12 +79,13 @@ func (w *groupWriter) addPart(ctx context.Context, rg splice.RowGroup) error {
 	return nil
 }
 
-// hasPreferredSize reports whether the output row group being assembled should end before another next rows are added.
-// It aims for equal row groups in the rest of the open file, and leaves no tiny one at its end.
+// hasPreferredSize reports whether the output row group being assembled should end now, instead of taking more rows.
+// next is the number of those rows. It aims for equal row groups in the rest of the open file, and leaves no tiny one
+// at its end.
 //
-// For example, the file has room for 250,000 more rows, including the pending ones, and the preferred limit is 100,000.
-// Three equal row groups would have 83,334 rows. With 80,000 rows pending, 3,000 more still join them, but 10,000 start
-// a new row group.
+// For example, the file has room for 250,000 more rows, including those being assembled, and a row group should have at
+// most 100,000. Three equal row groups would have 83,334 rows. With 80,000 rows assembled, 3,000 more still join them,
+// but 10,000 start a new row group.
 func (w *groupWriter) hasPreferredSize(next int64) bool {
 	limit := w.preferredRows()
 	rows := w.pending.rows
@@ -91,9 +93,9 @@ func (w *groupWriter) hasPreferredSize(next int64) bool {
 	return min(rows, left-rows) > limit/2 && rows+next > evenPart(left, limit)
 }
 
-// flush queues the pending input row groups to be written as one output row group. The writer splits it if the
-// dictionaries or the file's size require that. isCutShort means that the row group ends only because of a limit or an
-// estimate, so that the writer may merge it with the next if it turns out small.
+// flush queues the input row groups that have been collected in w.pending, to be written as one output row group. The
+// outputWriter splits it if its dictionaries or its size require that. isCutShort means that the row group ends only
+// because of a limit or an estimate, so it may be merged with the next if it turns out small.
 func (w *groupWriter) flush(ctx context.Context, isCutShort bool) error {
 	p := w.takePending()
 	cost := p.cost
@@ -107,8 +109,8 @@ func (w *groupWriter) flush(ctx context.Context, isCutShort bool) error {
 	return w.queue.write(ctx, queuedRows{rows: concatenation(p.rowGroups), count: p.rows, bytes: bytes, isCutShort: isCutShort, release: release})
 }
 
-// concatenation is a list of loaded input row groups. It implements rows by splicing them, in order, into one row
-// group.
+// concatenation is a list of loaded input row groups. It implements the interface rows by splicing them, in order, into
+// one row group.
 type concatenation []splice.RowGroup
 
 func (c concatenation) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

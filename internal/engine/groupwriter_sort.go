@@ -20,8 +20,8 @@ const (
 )
 
 // sort reads all input row groups and then writes their rows in w.order, spilling to temporary files if they do not fit
-// in memory. After partition evolution, the order starts with the new partition fields, and each partition gets its own
-// outputs.
+// in memory. If the group moves to a new partition spec, the order starts with the new partition fields, and each
+// partition gets its own outputs.
 func (w *groupWriter) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup]) error {
 	partitionKeys := len(w.order.Keys) - len(w.group.Sorting.Keys)
 	tempDir := w.rewriter.opts.TempDir
@@ -83,8 +83,8 @@ func (w *groupWriter) fillSorter(ctx context.Context, sorter *splice.Sorter, row
 	return addPending()
 }
 
-// hasSortInput reports whether enough input row groups are pending to pass them to the sorter. The threshold grows with
-// the number of workers, but leaves the reader memory to load as much again.
+// hasSortInput reports whether w.pending has collected enough input row groups to pass them to the sorter. The
+// threshold grows with the number of workers, as long as memory remains to load as much input again during the call.
 func (w *groupWriter) hasSortInput() bool {
 	pairs := max(1, w.share.workers.Size()/2)
 	maxBytes := max(sortInputBytes, min(pairs*sortInputBytes, (w.share.inputs.Size()-w.memory.input)/2))
@@ -110,8 +110,9 @@ func (w *groupWriter) sortedRowGroupRows(ready int64) int64 {
 	return evenPart(rows, limit)
 }
 
-// writeSorted queues a batch of sorted rows to be written as one row group, and records where its rows came from. It
-// starts a new file if the batch begins a new partition, and closes the file if the batch fills it.
+// writeSorted queues a batch of sorted rows to be written as one row group, and records the input row number of each
+// row for a later rebase. It starts a new file if the batch begins a new partition, and closes the file if the batch
+// fills it.
 func (w *groupWriter) writeSorted(ctx context.Context, batch *splice.Batch) error {
 	if len(batch.Partition) > 0 {
 		values, rowsEnd := batch.Partition, w.queue.forecast.sizer.rowsEnd
@@ -131,7 +132,8 @@ func (w *groupWriter) writeSorted(ctx context.Context, batch *splice.Batch) erro
 	return w.queue.closeIfFull(ctx, w.preferredRows()/4)
 }
 
-// sortedRows is a batch of decoded rows from the sorter. It implements rows by encoding them as one row group.
+// sortedRows is a batch of decoded rows from the sorter. It implements the interface rows by encoding them as one row
+// group.
 type sortedRows struct{ *splice.Batch }
 
 func (r sortedRows) build(ctx context.Context, b *splice.Builder) (*splice.Built, error) {

@@ -23,34 +23,36 @@ import (
 )
 
 const (
-	// maxWholeFetchBytes is the size up to which a file is fetched in one request.
+	// maxWholeFetchBytes is the size up to which an input file is downloaded whole. A larger file is read one row group
+	// at a time.
 	maxWholeFetchBytes = 8 << 20
 	// prefetchFiles is the most input files of a group that are fetched before their rows are needed.
 	prefetchFiles = 16
-	// fetchConcurrency is how many files are opened and parsed at once. Small remote files are
-	// already in the read-ahead cache by then.
+	// fetchConcurrency is how many input files of a group are opened and parsed at once. It can be low, because the
+	// read-ahead cache has usually downloaded the small files by then.
 	fetchConcurrency = 8
 	// fetchCopies is how many copies of a small file are in memory while it is downloaded: ours and the storage
 	// client's.
 	fetchCopies = 2
 )
 
-// inputRowGroup is a row group of an input file, on its way from the inputReader to the writer. When the writer
-// receives it, it is either in memory or prepared for a server-side copy.
+// inputRowGroup is a row group of an input file, on its way from the inputReader to the groupWriter. When it arrives,
+// it is either in memory or prepared for a server-side copy.
 type inputRowGroup struct {
 	splice.RowGroup
 	input *inputFile
 	cost  int64 // bytes of inputReader.memory that the receiver must release
 }
 
-// inputFile is an open input file. It is closed once its row groups are in memory.
+// inputFile is an input file that stays open until it has been downloaded whole, or until its last row group has been
+// passed on.
 type inputFile struct {
 	source iceio.File // nil once it is closed
 }
 
-// inputReader reads the input files of a group ahead of the writer, within a memory budget, and delivers their row
-// groups in order. A small file is downloaded whole. A large file, above maxWholeFetchBytes, is loaded one row group at
-// a time, except for the row groups that the object store can copy.
+// inputReader reads the input files of a group before their rows are needed, within a memory budget, and delivers their
+// row groups in order. A small file is downloaded whole. A large file, above maxWholeFetchBytes, is loaded one row
+// group at a time, except for the row groups that the object store copies server-side.
 type inputReader struct {
 	storage     iceio.IO
 	files       *datafile.Reader
@@ -96,8 +98,8 @@ func (f fetchResult) close() error {
 	return f.rowGroups[0].input.close()
 }
 
-// pendingFetch is an input file that is being opened in the background. Fetches finish in any order, so a queue of
-// these keeps the files in order.
+// pendingFetch is an input file that is being opened in the background. Several files are opened at once and finish in
+// any order, so a queue of pendingFetch values keeps them in order.
 type pendingFetch struct {
 	result   chan fetchResult
 	consumed chan struct{} // closed once its row groups are consumed
@@ -111,7 +113,7 @@ type pendingLoad struct {
 }
 
 // run reads files and sends their row groups to out, in order and without their deleted rows. It closes out when it
-// returns. The receiver must release each row group's cost from r.memory, or reading stalls.
+// returns. The receiver must release each row group's memory, its field cost, from r.memory. Otherwise reading stalls.
 func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<- inputRowGroup) error {
 	defer close(out)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -141,9 +143,9 @@ func (r *inputReader) run(ctx context.Context, files []snapshot.File, out chan<-
 	return context.Cause(ctx)
 }
 
-// fetchAll is the first stage of reading a group. It opens several of files at once, downloads the small ones, and
-// sends each to queue in order. It waits whenever memory or the limit on open files is exhausted, and closes queue at
-// the end or when ctx is canceled.
+// fetchAll is the first stage of reading a group. It opens files, several at once, downloads the small ones, and sends
+// each to queue in order. It waits whenever memory or the limit on open files is exhausted, and closes queue at the end
+// or when ctx is canceled.
 func (r *inputReader) fetchAll(ctx context.Context, files []snapshot.File, queue chan<- pendingFetch) {
 	defer close(queue)
 	fetchers := semaphore.NewWeighted(fetchConcurrency)
@@ -199,7 +201,8 @@ func (r *inputReader) filesAhead() int {
 	return int(max(1, min(prefetchFiles, r.limits.ahead/cmp.Or(r.largestFooter, r.limits.ahead))))
 }
 
-// recordFooter notes how much memory the parsed footer of file takes, for filesAhead.
+// recordFooter tracks the most memory that a parsed footer has taken so far, by which filesAhead limits the number of
+// open files.
 func (r *inputReader) recordFooter(file *splice.File) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -242,8 +245,9 @@ func (r *inputReader) loadAll(ctx context.Context, fail func(error), files <-cha
 }
 
 // admit prepares the next row group for loading, and must be called in input order. It makes the final decision whether
-// the object store copies rg. If not, it waits for the memory to load rg, unless the whole file is in memory already.
-// The first row group of a group also determines the output schema and the encodings that the outputs may keep.
+// the object store copies rg server-side. If not, it waits for the memory to load rg, unless the whole file is in
+// memory already. The first row group of a group also determines the output schema and the encodings that the outputs
+// may keep.
 func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if r.columns == nil {
@@ -291,7 +295,7 @@ func (r *inputReader) admit(ctx context.Context, rg *inputRowGroup) (err error) 
 }
 
 // load reads rg into memory, and checks that its identity partition columns have the values of the file's partition. It
-// does nothing if the object store copies rg.
+// does nothing if rg is to be copied server-side.
 func (r *inputReader) load(rg *inputRowGroup) (err error) {
 	defer parallel.Recover(&err)
 	if rg.IsCopy() {
@@ -303,7 +307,7 @@ func (r *inputReader) load(rg *inputRowGroup) (err error) {
 	return rg.CheckConstants(r.files.Options)
 }
 
-// checkFits returns a parquet.UnsupportedError if any of rowGroups is too large to load within limits.
+// checkFits returns a parquet.UnsupportedError if loading any of rowGroups would take more memory than limits.input.
 func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 	for _, rg := range rowGroups {
 		if rg.LoadBytes() > limits.input {
@@ -313,8 +317,9 @@ func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 	return nil
 }
 
-// fetchCost decides how f is read. It returns the size of f if the file is small enough to be downloaded whole, and 0
-// if it is read one row group at a time. With splice.CopyAlways, no file that might be copied is downloaded whole.
+// fetchCost decides how f is read, and returns the memory that it takes once it is open. That is the size of f if the
+// file is small enough to be downloaded whole, and 0 if it is read one row group at a time. If server-side copies are
+// possible and the mode is splice.CopyAlways, no file is downloaded whole.
 func (r *inputReader) fetchCost(f snapshot.File) int64 {
 	if size := f.Data.FileSizeBytes(); size > 0 && size <= maxWholeFetchBytes && (r.copyOptions == nil || r.copyOptions.CopyMode != splice.CopyAlways) {
 		return size
@@ -325,9 +330,9 @@ func (r *inputReader) fetchCost(f snapshot.File) int64 {
 // open reads the footer of f, and returns the row groups that have live rows. Those that qualify are prepared for a
 // server-side copy.
 //
-// cost is the result of fetchCost, and the caller must have acquired fetchCopies times that from r.memory. If cost is
-// not 0, open downloads the whole file, and the first row group carries the cost. Otherwise the file stays open so that
-// its row groups can be loaded.
+// cost is the result of fetchCost: the file's size if open must download it whole, and otherwise 0. The caller must
+// have acquired fetchCopies times cost from r.memory. After a download, the memory that the file still takes is charged
+// to its first row group. Without one, the file stays open so that its row groups can be loaded.
 func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGroup, err error) {
 	defer func() { err = parquet.InFile(f.Data.FilePath(), err) }()
 	defer parallel.Recover(&err)
@@ -392,9 +397,10 @@ func (r *inputReader) open(f snapshot.File, cost int64) (rowGroups []inputRowGro
 	return rowGroups, nil
 }
 
-// openSource opens f in the object store. cost is the result of fetchCost. If it is 0, openSource fetches the tail of
-// the file, which holds the footer, and returns the object's version, on which server-side copies are conditional. The
-// version is empty otherwise, or if the object store does not support tail reads.
+// openSource opens f in the object store. cost is the file's size if the caller will download it whole, and otherwise
+// 0. For 0, openSource fetches the tail of the file, which holds the footer. It then also returns the object's version,
+// so that a server-side copy can fail if the object has changed. The version is empty for any other cost, or if the
+// object store does not support tail reads.
 func (r *inputReader) openSource(f snapshot.File, cost int64) (in iceio.File, version string, err error) {
 	if cost == 0 && r.ranges != nil && f.Data.FileSizeBytes() > 0 {
 		return r.ranges.OpenTail(f.Data.FilePath(), f.Data.FileSizeBytes())
@@ -403,7 +409,8 @@ func (r *inputReader) openSource(f snapshot.File, cost int64) (in iceio.File, ve
 	return in, "", err //nolint:wrapcheck // The caller adds the path.
 }
 
-// countNotCopied records why a server-side copy was not used.
+// countNotCopied counts, for Result.NotCopied, one case in which reason ruled out a server-side copy. It is safe for
+// concurrent use.
 func (r *inputReader) countNotCopied(reason parquet.Rule) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -413,7 +420,9 @@ func (r *inputReader) countNotCopied(reason parquet.Rule) {
 	r.notCopied[string(reason)]++
 }
 
-// allowCopy reports whether a large file may be copied server-side. If not, it records the reason.
+// allowCopy reports whether the row groups of f, whose number is rowGroups, are candidates for server-side copies. They
+// are not if the object store cannot copy from f, or if they are so small on average that they should be merged. It
+// then records the reason for Result.NotCopied.
 func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
 	n := int64(max(1, rowGroups))
 	switch {
@@ -427,9 +436,9 @@ func (r *inputReader) allowCopy(f snapshot.File, rowGroups int) bool {
 	return false
 }
 
-// completesFragment reports whether rg should be spliced although the object store could copy it. That is the case if
-// the rows since the last copy are too few for a row group of their own, and rg fits in one row group with them. A copy
-// would leave those rows behind as a tiny row group.
+// completesFragment reports whether rg should be spliced although the object store could copy it server-side. That is
+// the case if the rows that were spliced since the last copy are too few for a row group of their own, and rg fits in
+// one row group with them. A copy would leave those rows behind as a tiny row group.
 func (r *inputReader) completesFragment(rg splice.RowGroup) bool {
 	fits := r.splicedRows+rg.Rows() <= r.rowGroups.rows && r.splicedBytes+rg.Bytes() <= r.rowGroups.bytes
 	return r.copyOptions.CopyMode != splice.CopyAlways && fits && r.rowGroups.isFragment(r.splicedRows, r.splicedBytes)
@@ -454,8 +463,8 @@ func (r *inputReader) parse(input *inputFile, f snapshot.File, whole bool) (*spl
 	return file, errors.Join(err, input.close())
 }
 
-// ruleOf returns the short reason why a file is unusable, for an error that datafile.IsUnusable accepts. It is the rule
-// of a parquet.UnsupportedError, and a generic reason for any other error.
+// ruleOf returns the short reason why a file is unusable, given an error for which datafile.IsUnusable is true. It is
+// the rule of a parquet.UnsupportedError, and a generic reason for any other error.
 func ruleOf(err error) parquet.Rule {
 	if unsupported, ok := errors.AsType[*parquet.UnsupportedError](err); ok {
 		return unsupported.Rule

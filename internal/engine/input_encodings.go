@@ -12,10 +12,11 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// ruleEncoding is the reason not to copy a row group server-side if it has an encoding that the outputs may not keep.
+// ruleEncoding is the reason not to copy a row group server-side if it has an encoding that not every reader supports,
+// and that some other input lacks.
 const ruleEncoding parquet.Rule = "not every reader supports the encoding, and other files do not have it"
 
-// errNothingShared ends the search for shared encodings early.
+// errNothingShared stops findSharedEncodings from reading further footers once its result is known to be empty.
 var errNothingShared = errors.New("the files share no special encoding")
 
 // findSharedEncodings returns, for each column, the special encodings that it has in all of files. An encoding is
@@ -53,8 +54,9 @@ func (r *inputReader) findSharedEncodings(ctx context.Context, first *splice.Fil
 	return shared, nil
 }
 
-// withSharedEncodings returns a copy of the writer options o that lets the outputs keep the encodings that
-// findSharedEncodings has found. It must not be called before admit has seen the first row group.
+// withSharedEncodings returns a copy of the writer options o that lets a column keep an encoding that not every reader
+// supports, if it has that encoding in all inputs. It must not be called before admit has seen the first row group,
+// which is when those encodings are determined.
 func (r *inputReader) withSharedEncodings(o splice.Options) *splice.Options {
 	o.SharedEncodings = r.shared
 	return &o

@@ -15,13 +15,15 @@ import (
 )
 
 const (
-	// ruleLosesIndexes is the reason not to copy a row group without page indexes into an output that needs them.
+	// ruleLosesIndexes is the reason not to copy a row group server-side if it has no page indexes, but other inputs
+	// do. An output has indexes for all of its row groups or for none.
 	ruleLosesIndexes parquet.Rule = "other files would lose their page indexes"
 	// maxLostIndexPercent is the percentage of a group's input bytes that may lose their page indexes so that files
-	// without indexes can be copied server-side. It keeps a small indexed output of an earlier run from forcing the
-	// download of all other files.
+	// without indexes can be copied server-side, which leaves the whole output without indexes. It keeps a small
+	// indexed output of an earlier run from forcing the download of all other files.
 	maxLostIndexPercent = 10
-	// sampledSmallFiles is the number of small files that are checked for page indexes.
+	// sampledSmallFiles is the most small input files whose footers are read to estimate how much of a group has page
+	// indexes.
 	sampledSmallFiles = 32
 )
 
@@ -50,8 +52,8 @@ func (r *inputReader) prepareCopy(rg splice.RowGroup, version string) (splice.Ro
 	}
 }
 
-// hasIndexedInputs reports whether enough of the files have page indexes that the outputs must have
-// them too. It reads the footers of all large files and of the largest small ones.
+// hasIndexedInputs reports whether the files with page indexes make up more than maxLostIndexPercent of the bytes, so
+// that the outputs must have indexes too. It judges by the footers of all large files and of the largest small ones.
 func (r *inputReader) hasIndexedInputs(ctx context.Context, files []snapshot.File) (bool, error) {
 	files = largestFirst(files)
 	if small := slices.IndexFunc(files, func(f snapshot.File) bool { return f.Data.FileSizeBytes() <= maxWholeFetchBytes }); small >= 0 {

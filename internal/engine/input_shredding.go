@@ -17,12 +17,13 @@ import (
 // values if the column is mostly null.
 const maxInferenceFiles = 8
 
-// errSampleFull ends the decoding of a file early.
+// errSampleFull stops the decoding of a file once inferShredding has sampled enough variant values.
 var errSampleFull = errors.New("the sample is full")
 
-// chooseShredding decides how the outputs shred each variant column, and returns the layouts by field ID. It adopts the
-// layout of the largest file that shreds the column, so that the pages of that file can be spliced. For a top-level
-// variant that no file shreds, it infers a layout from a sample of the values.
+// chooseShredding decides how the outputs shred each variant column, and returns the shredding layouts by field ID. It
+// adopts the layout of the largest file that shreds the column, so that the pages of that file can be spliced. Only a
+// layout that can store every variant value qualifies. For a top-level variant without such a file, it infers a layout
+// from a sample of the values.
 func (r *inputReader) chooseShredding(ctx context.Context, files []snapshot.File) (map[int]*shredding.Layout, error) {
 	output, err := r.files.Schema()
 	if err != nil {

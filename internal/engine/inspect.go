@@ -23,7 +23,8 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// SkippedFile is a data file that is missing, corrupt or unsupported, and is left unchanged with its deletes.
+// SkippedFile is a file that is left unchanged, because it or one of its delete files is missing, corrupt or
+// unsupported. It is a data file, except in DeleteRewrite.Skipped.
 type SkippedFile struct {
 	File iceberg.DataFile
 	Err  error
@@ -48,9 +49,9 @@ func withoutSkipped(files []snapshot.File, skipped []SkippedFile) []snapshot.Fil
 	return slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return isSkipped[f.Data.FilePath()] })
 }
 
-// Inspect reads the footer of every planned input, and moves the files and groups that cannot be
-// rewritten from p.Groups to p.Skipped. It makes a dry run match a real run. A real run does not need
-// it, because Rewrite skips such files when it reaches them.
+// Inspect reads the footer of every planned input, and moves the files and groups that cannot be rewritten from
+// p.Groups to p.Skipped. A dry run calls it to predict what a real run would skip, as far as footers show that. A real
+// run does not need it, because Rewrite skips such files when it reaches them.
 //
 // Inspect writes nothing, and returns an error only if ctx is canceled.
 func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
@@ -158,9 +159,9 @@ func findUnusable(ctx context.Context, src datafile.Source, files []snapshot.Fil
 	return skipped, err
 }
 
-// affectedBy returns those of files that must be skipped because of err. If err names a missing, corrupt or unsupported
-// data file, that is the file itself. If it names such a delete file, these are all files that the delete file applies
-// to. For any other error, the result is nil.
+// affectedBy returns the data files among files that must be skipped because of err. If err names a missing, corrupt or
+// unsupported data file, the result is that file. If it names such a delete file, the result has all files that the
+// delete file applies to. For any other error, the result is nil.
 func affectedBy(err error, files []snapshot.File) (skipped []SkippedFile) {
 	bad, isNamed := errors.AsType[*parquet.FileError](err)
 	if !isNamed || !datafile.IsUnusable(err) {
@@ -195,7 +196,8 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	return SkippedFile{File: f.Data, Err: err}
 }
 
-// inspector holds the state of findUnusable, which examines the delete files first and then each data file.
+// inspector looks for files that are missing, corrupt or unsupported, on behalf of findUnusable. It examines the delete
+// files first, and then each data file.
 type inspector struct {
 	rows   *datafile.Reader
 	memory *groupMemory // limits for decoding; nil to read only footers
@@ -216,8 +218,9 @@ func (in *inspector) recordingReader() deleteReader {
 	}
 }
 
-// recordDelete handles the outcome err of reading the delete file at path. If err shows that the file is missing,
-// corrupt or unsupported, it records that and returns nil, so that the inspection continues. Otherwise it returns err.
+// recordDelete handles err, the error from reading the delete file at path. If err shows that the file is missing,
+// corrupt or unsupported, recordDelete stores it in in.deleteProblems and returns nil, so that the inspection
+// continues. Otherwise it returns err.
 func (in *inspector) recordDelete(path string, err error) error {
 	if !datafile.IsUnusable(err) {
 		return err
@@ -232,8 +235,8 @@ func inDeleteFile(path string, err error) error {
 	return fmt.Errorf("delete file %w", named)
 }
 
-// inspect returns the error that a rewrite of f would meet, or nil. That is a recorded problem of one of its delete
-// files, or else an error from reading its footer. If in.memory is set, it also decodes all rows.
+// inspect returns the problem that it finds with the data file f, or nil. That is a problem that was recorded for one
+// of f's delete files, or else an error from reading its footer. If in.memory is set, it also decodes all rows.
 func (in *inspector) inspect(ctx context.Context, f snapshot.File) error {
 	for _, d := range f.Applied.Entries() {
 		if problem, found := in.deleteProblems.Load(d.Path()); found {
@@ -252,8 +255,9 @@ func (in *inspector) inspect(ctx context.Context, f snapshot.File) error {
 	})
 }
 
-// FindUnusable returns the files that are missing, corrupt or unsupported, judging by their footers and those of
-// their equality deletes.
+// FindUnusable returns the data files among files that cannot be read, because they or their equality delete files are
+// missing, corrupt or unsupported. It reads only footers. Any other failure, such as one of the object store, is
+// returned as the error.
 func FindUnusable(ctx context.Context, tbl *table.Table, files []snapshot.File) ([]SkippedFile, error) {
 	return findUnusable(ctx, datafile.NewSource(tbl), files, nil)
 }

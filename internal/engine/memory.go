@@ -13,16 +13,19 @@ import (
 )
 
 const (
-	// minGroupMemory is the least live memory that a group reserves before it starts, unless Options.Memory is too low
-	// for that.
+	// minGroupMemory is the least memory that a group reserves before it starts, not counting the garbage collector's
+	// headroom. The group gets less only if Options.Memory is too low for that.
 	minGroupMemory = 64 << 20
-	// defaultGroupMemory is a group's share of memory if Options.Memory sets no limit.
+	// defaultGroupMemory is the memory that each group plans with if Options.Memory sets no limit. It includes the
+	// garbage collector's headroom.
 	defaultGroupMemory = 2 << 30
-	// rowGroupsInMemory is how many times the size of a row group bin-packing holds at once: the inputs of the row
-	// group being assembled, its encoded pages, and the inputs that are read ahead.
+	// rowGroupsInMemory is the memory that bin-packing needs, as a multiple of the size of a row group. It holds three
+	// things of that size at once: the inputs of the row group being assembled, its encoded pages, and the inputs that
+	// are read ahead.
 	rowGroupsInMemory = 3
 	// sortWorkerBytes is the memory that a sort sets aside for the buffers of each worker beyond the second. A sort
-	// fills all the memory that it gets, so those buffers would otherwise exceed the group's share.
+	// fills all the memory that it gets, so those buffers would otherwise exceed the memory that the group has
+	// reserved.
 	sortWorkerBytes = 8 << 20
 	// fetchReserveBytes is the part of a group's memory that is set aside for input files that are being downloaded.
 	fetchReserveBytes = 3 * maxWholeFetchBytes
@@ -34,8 +37,8 @@ const (
 	// minWorkBytes is the least memory that a large input row group must leave for assembling an output row group, or
 	// for sorting.
 	minWorkBytes = 8 << 20
-	// rowGroupMetadataBytes and chunkMetadataBytes estimate the parsed metadata of an input row group
-	// and of each of its columns.
+	// rowGroupMetadataBytes and chunkMetadataBytes estimate the memory for the parsed footer metadata of an input row
+	// group and of each of its column chunks.
 	rowGroupMetadataBytes = 2 << 10
 	chunkMetadataBytes    = 512
 )
@@ -53,19 +56,20 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 // so they do not add up to total.
 type groupMemory struct {
 	ahead     int64 // for input files that are opened before their rows are needed
-	fragments int64 // for fragmentBuffer, which take the place of a large row group being encoded
+	fragments int64 // for small output row groups that wait to be merged; see fragmentBuffer
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // for the inputs of the output row group being assembled
-	page      int64 // the largest input page, decompressed; it leaves no room for another large one
+	page      int64 // the largest input page that can be decoded, by its uncompressed size
 	reader    int64 // for all loaded inputs together
 	sort      int64 // for the sorter; 0 if the group is not sorted
 	total     int64 // what the group has reserved
 	workers   int   // column chunks that are processed concurrently
 }
 
-// reserve waits until live bytes of Options.Memory are free, plus headroom for the garbage collector, and takes them.
-// If that exceeds the whole limit, it takes the whole limit. got is the live memory that the caller may use, without
-// the headroom. The caller must call release. Without a limit, reserve grants live at once.
+// reserve waits until enough of Options.Memory is free, and takes it. live is the number of bytes that the caller wants
+// to use, and reserve adds headroom for the garbage collector. If the sum exceeds the whole limit, it takes the whole
+// limit. got is the number of bytes that the caller may use, without the headroom. The caller must call release.
+// Without a limit, reserve grants live at once.
 func (r *Rewriter) reserve(ctx context.Context, live int64) (got int64, release func(), err error) {
 	if r.memory == nil {
 		return live, func() {}, nil
@@ -78,7 +82,7 @@ func (r *Rewriter) reserve(ctx context.Context, live int64) (got int64, release 
 }
 
 // largestRowGroup estimates the compressed size of the largest row group in the files of g, from the split offsets in
-// their manifest entries.
+// their manifest entries. It adds an eighth as a margin.
 func largestRowGroup(g planner.Group) (largest int64) {
 	for _, f := range g.Files {
 		largest = max(largest, planner.LargestRowGroup(f.Data))
@@ -86,17 +90,19 @@ func largestRowGroup(g planner.Group) (largest int64) {
 	return largest + largest/8 // Split offsets do not cover columns that are stored out of place.
 }
 
-// maxGroupMemory returns the most live memory that one group can get, which leaves none for other groups. A group that
-// has too little memory is retried with more, up to this amount.
+// maxGroupMemory returns the most memory that one group can get: all of Options.Memory except the garbage collector's
+// headroom, or a fixed amount if there is no limit. A group that has too little memory is retried with more, up to this
+// amount.
 func (r *Rewriter) maxGroupMemory() int64 {
 	return cmp.Or(r.opts.Memory, retryMemoryFactor*defaultGroupMemory) * planner.LivePercent / 100
 }
 
-// reserveGroupMemory waits for the memory to rewrite g, and divides it among the stages of the rewrite. least is a
-// minimum in live bytes, which a retry raises, or 0. The caller must call release.
+// reserveGroupMemory waits for the memory to rewrite g, and divides it among the stages of the rewrite. least is the
+// minimum to reserve, which a retry raises, or 0. Like all sizes in the result, it excludes the garbage collector's
+// headroom. The caller must call release.
 //
-// For example, four groups run on 8 CPUs with an Options.Memory of 2,000 MiB. Each has a share of 500 MiB, of which 70%
-// or 350 MiB may be live, and four workers. The table has the default settings, and its largest input row group has 32
+// For example, four groups run on 8 CPUs with an Options.Memory of 2,000 MiB. Each has a share of 500 MiB, of which it
+// may use 70% or 350 MiB, and four workers. The table has the default settings, and its largest input row group has 32
 // MiB, which largestRowGroup raises to 36. In MiB, the group gets:
 //
 //	         Bin-packing           Sorting
@@ -108,8 +114,8 @@ func (r *Rewriter) maxGroupMemory() int64 {
 //	output   (216 - 24) / 3 = 64   266 + 68 = 334
 //
 // Bin-packing reserves three row groups of the table's limit, 64 MiB, and fetchReserveBytes. resourceShare.grow then
-// uses the rest of the share if it is free. A sort reserves the whole share. Its third and fourth worker each need 4
-// MiB of input and 8 MiB of buffers.
+// adds a part of the rest of the share, if that is free. A sort reserves the whole share. Its third and fourth worker
+// each need 4 MiB of input and 8 MiB of buffers.
 //
 // An input row group of 200 MiB, raised to 225, would make either group wait for 3 * 225 + 24 = 699 MiB. That is about
 // two shares, so fewer groups would run concurrently.

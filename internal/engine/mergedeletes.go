@@ -80,10 +80,12 @@ func (d DeleteRewrite) Changes() manifest.FileChanges {
 }
 
 // RewriteDeletes prepares a commit that tidies up the delete files of the plan's snapshot, which must be the current
-// snapshot of tbl. The commit removes the delete files that apply to no data file. For each element of merges, which
-// must come from the same plan, it also replaces position delete files with merged ones. From format version 3,
-// position deletes become deletion vectors. Repeated records, and those for data files or rows that do not exist, are
-// dropped.
+// snapshot of tbl. The commit removes the delete files that apply to no data file. It also replaces the position delete
+// files in merges, which must come from the same plan, with merged ones. From format version 3, position deletes become
+// deletion vectors. Repeated records, and those for data files or rows that do not exist, are dropped.
+//
+// Merges beyond a size limit are deferred, and counted in the result's Remaining. A merge with a missing, corrupt or
+// unsupported delete file is left out, and that file is listed in Skipped.
 //
 // The new files are read back and compared with the old files, and a mismatch wraps outcome.ErrIntegrity. On any error
 // or cancellation, the new files are deleted. The table is not changed. The caller must delete the files that are
@@ -110,7 +112,7 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	// manifest entry.
 	m := &deleteMerger{tbl: tbl, plan: planned, storage: storage}
 	err = m.mergeAll(ctx, merges, &out)
-	if err == nil { // The merge dropped records for unknown paths.
+	if err == nil {
 		err = unused.checkUnknownPaths(ctx, newFileSet(out.Merged))
 	}
 	out.created = files.Created()
@@ -121,8 +123,8 @@ func RewriteDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files,
 	return out, nil
 }
 
-// deleteMerger merges the position delete files of a partition into new delete files. Rebases and conversions use only
-// its write method, which needs no plan.
+// deleteMerger merges the position delete files of a partition into new delete files. Rebases and conversions also
+// write their delete files with its write method, for which the field plan may be nil.
 type deleteMerger struct {
 	tbl     *table.Table
 	plan    *planner.Plan
@@ -317,7 +319,7 @@ func (m *deleteMerger) write(ctx context.Context, s *planner.PartitionDeletes, r
 	})
 }
 
-// newPath returns a unique path in the table's data directory that ends with name.
+// newPath returns a unique path for a new delete file in the table's data directory. The path ends with name.
 func (m *deleteMerger) newPath(name string) string {
 	return property.DataLocation(m.tbl.Metadata(), uuid.NewString()+name)
 }

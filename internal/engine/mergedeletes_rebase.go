@@ -20,11 +20,11 @@ type mergedPartition struct {
 }
 
 // Rebase returns a version of d that can be committed on head, a plan of the current snapshot of tbl. It reuses the
-// files that d has written, and merges nothing again. The unused delete files are those of head.
+// files that d has written, and merges nothing again. It takes the list Unused from head.
 //
 // New data files, equality deletes and position delete files do not affect a merge. If another writer has changed the
-// merged delete files or their data files, that merge is dropped, and counts as Remaining. The caller must delete the
-// files that are no longer in Added.
+// merged delete files, their data files or the format version, that merge is dropped, and counts as Remaining. The
+// caller must delete the files that are no longer in Added.
 func (d DeleteRewrite) Rebase(ctx context.Context, tbl *table.Table, head *planner.Plan) (DeleteRewrite, error) {
 	out := newDeleteRewrite(tbl, head)
 	if head.Snapshot == nil {

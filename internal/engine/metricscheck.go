@@ -35,7 +35,8 @@ type columnMetrics struct {
 
 // findSuspicious reports, for each result, whether the column metrics of its outputs contradict those of its inputs.
 // They do if the bounds of an input without deleted rows reach beyond those of the outputs, or if no row was deleted
-// and the null counts differ.
+// and the null counts differ. Only top-level primitive columns are compared, and bounds only for integers, decimals,
+// dates and times.
 //
 // That is no proof of an error, because an input's bounds may be wider than necessary, and its counts wrong. The caller
 // therefore verifies the values of such a group.
@@ -130,7 +131,8 @@ func (m *columnMetrics) widen(low, high any) (changed bool) {
 }
 
 // addInput compares an input that has no deleted rows with the outputs. All of its values must be in the outputs, so
-// the group is suspicious if its bounds reach beyond theirs. Its null counts are subtracted for hasOtherNulls.
+// the group is suspicious if its bounds reach beyond theirs. It also subtracts the input's null counts from those of
+// the outputs, so that hasOtherNulls can detect a difference.
 func (c *metricsCheck) addInput(df iceberg.DataFile) {
 	lower := df.LowerBoundValues()
 	upper := df.UpperBoundValues()
@@ -149,8 +151,9 @@ func (c *metricsCheck) addInput(df iceberg.DataFile) {
 	}
 }
 
-// hasOtherNulls reports whether any column has a different number of nulls in the outputs than in the inputs. The
-// result is meaningful only once every input of the group has been added.
+// hasOtherNulls reports whether any column has a different number of nulls in the outputs than in the inputs. It
+// ignores columns for which some file has no null count. The result is meaningful only once every input of the group
+// has been added.
 func (c *metricsCheck) hasOtherNulls() bool {
 	return slices.ContainsFunc(c.columns, func(m columnMetrics) bool { return m.hasNulls && m.nulls != 0 })
 }

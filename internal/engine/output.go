@@ -20,8 +20,9 @@ import (
 	"compactor/internal/planner"
 )
 
-// maxSplitGrowthPercent is how much larger the parts of a row group may be than the whole. Each part
-// repeats dictionaries, Bloom filters and metadata, and splitting does not help when these fill it.
+// maxSplitGrowthPercent limits the cost of splitting an oversized output row group. If the parts together exceed the
+// whole by more than this percentage, the row group stays whole. Each part repeats dictionaries, Bloom filters and
+// metadata, so splitting does not help if these make up most of the size.
 const maxSplitGrowthPercent = 25
 
 // rows is a sequence of consecutive rows from which an output row group can be built: loaded input row groups, sorted
@@ -101,14 +102,15 @@ func (w *outputWriter) size() int64 {
 	return w.writer.Size()
 }
 
-// position returns a copy of the writer's progress, from which outputQueue forecasts where the open file will end.
+// position returns a copy of w's progress: the rows written and buffered so far, and the size of the open file.
+// outputQueue uses it to estimate how many more rows belong in that file.
 func (w *outputWriter) position() outputPosition {
 	return outputPosition{sizer: *w.sizer, size: w.size(), unwritten: w.held.rows}
 }
 
 // closeIfFull closes the open file if it has the minimum file size and is about as large as the group's files should
-// be. next is the number of rows that the caller is about to write. The file counts as full if most of them belong in a
-// new file.
+// be. next is the number of rows that the caller is about to write. The file counts as full if at least half of them
+// belong in a new file, or if it has room for only 5% more rows.
 func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 	if w.size() >= w.sizer.target.Min && w.position().isNearlyFull(next) {
 		if err := w.writeHeld(ctx); err != nil || w.size() < w.sizer.target.Min { // The rows may start a new file.
@@ -121,13 +123,14 @@ func (w *outputWriter) closeIfFull(ctx context.Context, next int64) error {
 
 // write encodes r and adds it to the outputs, as one row group if possible. isCutShort means that r ends only because
 // of a memory limit or a size estimate, and not because the file or the input ends. If such a row group turns out
-// small, it is buffered and merged with the next.
+// small, it may be buffered and merged with the next.
 func (w *outputWriter) write(ctx context.Context, r rows, isCutShort bool) error {
 	return w.writeInTurn(ctx, w.builder, r, isCutShort, func() error { return nil })
 }
 
 // writeInTurn is write for concurrent callers. It encodes r with the caller's own builder b, and then calls awaitTurn,
-// which must block until all earlier rows have been written. It does not use w before awaitTurn has succeeded.
+// which must block until all earlier rows have been written. Only then does it use w, to add the row group to the
+// outputs.
 func (w *outputWriter) writeInTurn(ctx context.Context, b *splice.Builder, r rows, isCutShort bool, awaitTurn func() error) error {
 	built, err := r.build(ctx, b)
 	isExpanded := errors.Is(err, column.ErrExpanded)
@@ -176,9 +179,9 @@ func (w *outputWriter) writeHeld(ctx context.Context) error {
 	return w.write(ctx, w.held.take(), false)
 }
 
-// place appends built, the row group that was encoded from r, to the open file or to a new one. It splits a row group
-// that is far above the table's size for row groups, or that would put either file outside the range of acceptable file
-// sizes.
+// place appends built, the row group that was encoded from r, to the open file or to a new one. It tries to split a row
+// group that is far above the table's size for row groups. It also does if the row group would otherwise make a file
+// too large, or end the open file below the minimum size.
 func (w *outputWriter) place(ctx context.Context, r rows, built *splice.Built) error {
 	target := w.sizer.target
 	fits := func() bool { return max(w.size(), w.builder.EmptyFileSize())+built.Size <= target.Max }
@@ -219,8 +222,9 @@ type builtPart struct {
 	built *splice.Built
 }
 
-// buildParts encodes each of parts, into which a row group of whole bytes was split. It returns nil if splitting does
-// not pay, because the parts together would be much larger than the whole. The caller then keeps the row group whole.
+// buildParts encodes each of parts, into which an oversized row group was split. whole is the encoded size of that row
+// group in bytes. The result is nil if the parts together would be much larger than that, or if the dictionaries of a
+// part do not fit in one row group. The caller then keeps the row group whole.
 func (w *outputWriter) buildParts(ctx context.Context, parts []rows, whole int64) (out []builtPart, _ error) {
 	var size int64
 	for _, part := range parts {
@@ -252,7 +256,7 @@ func (w *outputWriter) placeParts(ctx context.Context, parts []builtPart) error 
 }
 
 // copyRowGroup appends rg to the outputs by server-side copy. A copied row group cannot be split, so it starts a new
-// file if it would overfill the open one.
+// file if it would overfill the open one, or if that file is large enough already.
 func (w *outputWriter) copyRowGroup(ctx context.Context, rg splice.RowGroup) error {
 	if err := w.writeHeld(ctx); err != nil {
 		return err
@@ -351,8 +355,9 @@ func outputPartition(tbl *table.Table, g planner.Group) map[int]any {
 }
 
 // tallyOutputs sets RowsOut, BytesOut and RowsDeleted from res.Outputs, and checks the writer's bookkeeping. The
-// outputs must be in the partition of the inputs, unless the group moves to a new partition spec. They must hold read
-// rows, which is the number that was passed to the writer. They must also include every path in created.
+// outputs must be in the partition of the inputs, unless the group moves to a new partition spec. Their row counts must
+// add up to read, the number of rows that the outputWriter has counted. Every path in created, the files that the
+// rewrite has created, must be an output.
 func (res *Result) tallyOutputs(tbl *table.Table, created []string, read int64) error {
 	spec := tbl.Spec()
 	want := partition.Key(spec, outputPartition(tbl, res.Group))

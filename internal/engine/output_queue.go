@@ -13,9 +13,10 @@ import (
 // calls its methods, and may use the writer only through them.
 //
 // That goroutine must decide where row groups and files end before the queued row groups are encoded. It therefore
-// relies on a forecast of the writer's position. The forecast is corrected only when the goroutine has to wait for a
-// task, as when the queue is full, and not whenever a task happens to finish. That makes the outputs independent of
-// timing. The forecast never extends past the end of a file.
+// relies on the field forecast, an estimate of how full the open file will be once they are written. Measured sizes
+// replace estimated ones only when the goroutine has to wait, as when the queue is full, and not whenever a row group
+// happens to finish. That makes the outputs independent of timing. The goroutine also waits when a file is expected to
+// be full, so that the next file is planned from measured sizes.
 type outputQueue struct {
 	output     *outputWriter
 	share      *resourceShare
@@ -25,22 +26,22 @@ type outputQueue struct {
 	// inputs predicts that of the outputs too poorly.
 	measuresFirst bool
 
-	forecast outputPosition    // where the writer is expected to be after all tasks
-	tasks    []*outputTask     // not yet taken into the forecast, oldest first
+	forecast outputPosition    // expected progress of output once all tasks have finished
+	tasks    []*outputTask     // started and not yet removed by collectWhile, oldest first
 	idle     []*splice.Builder // builders that no task uses
 
 	// Totals of the tasks.
 	rowGroups, rows, bytes int64
 }
 
-// outputTask is an operation in an outputQueue, such as writing a row group or closing a file. Tasks run concurrently,
-// but each uses the writer only after the previous task has finished.
+// outputTask is an operation in an outputQueue, such as writing a row group or closing a file. These operations run
+// concurrently, but each uses the outputWriter only after the previous one has finished.
 type outputTask struct {
 	builder     *splice.Builder // nil if the task has no row group
 	rows, bytes int64
 
 	done     chan struct{}  // closed if the task succeeds
-	position outputPosition // of the writer after the task; valid once done is closed
+	position outputPosition // progress of the outputWriter after the task; valid once done is closed
 }
 
 // queuedRows is a request to an outputQueue to write one output row group.
@@ -52,8 +53,8 @@ type queuedRows struct {
 	release    func() // called once the rows are no longer needed, even after an error
 }
 
-// write starts to encode and write a row group in the background. It blocks until the queue has a worker and memory for
-// that row group, and again until there is room for another one of the same size.
+// write starts to encode and write a row group in the background. It first waits until the queue has a worker and
+// memory for that row group. Before it returns, it waits until there is room for another one of the same size.
 func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 	q.share.grow()
 	isFull := func() bool { // One row group can be written while each worker builds another.
@@ -79,9 +80,9 @@ func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 	return q.collectWhile(ctx, isFull)
 }
 
-// closeIfFull closes the open file after the queued tasks, if the file is full by then. next is the number of rows that
-// the caller is about to write. If the forecast says that the file is full, closeIfFull waits for the outcome, so that
-// the next file is planned from actual sizes.
+// closeIfFull closes the open output file after the queued row groups are written, if the file is full by then. next is
+// the number of rows that the caller is about to write. If the file is expected to be full, closeIfFull waits for the
+// outcome, so that the next file is planned from measured sizes.
 func (q *outputQueue) closeIfFull(ctx context.Context, next int64) error {
 	if err := q.then(ctx, func() error { return q.output.closeIfFull(ctx, next) }); err != nil {
 		return err
@@ -89,8 +90,8 @@ func (q *outputQueue) closeIfFull(ctx context.Context, next int64) error {
 	return q.collectWhile(ctx, func() bool { return q.forecast.isNearlyFull(next) })
 }
 
-// then arranges for use to be called after the queued tasks, with exclusive access to the writer. It does not wait for
-// queued row groups. If there are none, it calls use before it returns.
+// then arranges for use to be called after all queued operations, with exclusive access to the outputWriter. If row
+// groups are queued, it returns at once, and use runs in the background. Otherwise it calls use before it returns.
 func (q *outputQueue) then(ctx context.Context, use func() error) error {
 	if q.rowGroups == 0 {
 		return q.drain(ctx, use)
@@ -104,7 +105,8 @@ func (q *outputQueue) then(ctx context.Context, use func() error) error {
 	return nil
 }
 
-// drain waits for all tasks, and then calls use with exclusive access to the writer. Afterward, the forecast is exact.
+// drain waits for all queued operations, and then calls use with exclusive access to the outputWriter. Afterward,
+// q.forecast has the actual row counts and size of the open file instead of an estimate.
 func (q *outputQueue) drain(ctx context.Context, use func() error) error {
 	if err := q.collectWhile(ctx, func() bool { return true }); err != nil {
 		return err
@@ -114,8 +116,8 @@ func (q *outputQueue) drain(ctx context.Context, use func() error) error {
 	return err
 }
 
-// start adds task to the queue, and runs do in the background. do must call awaitTurn, which waits for the previous
-// task, before it uses the writer or returns nil.
+// start adds task to the queue, and runs do, the work of that task, in the background. do must call awaitTurn before it
+// uses the outputWriter or returns nil. awaitTurn waits until the previous task has finished.
 func (q *outputQueue) start(ctx context.Context, task *outputTask, do func(awaitTurn func() error) error) {
 	awaitTurn := func() error { return nil }
 	if n := len(q.tasks); n > 0 {
@@ -140,8 +142,11 @@ func (q *outputQueue) start(ctx context.Context, task *outputTask, do func(await
 	})
 }
 
-// collectWhile removes tasks from the queue, oldest first, until mustWait returns false or the queue is empty. It waits
-// for each task to finish, and corrects the forecast with the writer's actual position after that task.
+// collectWhile makes room in the queue. As long as mustWait returns true and the queue is not empty, it waits for the
+// oldest queued operation to finish, and removes it.
+//
+// It also updates q.forecast, the estimate of how full the open output file will be once the queue is empty. The file's
+// size after the finished operation is now known, so only the rows that are still unwritten remain estimated.
 func (q *outputQueue) collectWhile(ctx context.Context, mustWait func() bool) error {
 	for len(q.tasks) > 0 && mustWait() {
 		task := q.tasks[0]

@@ -20,14 +20,15 @@ import (
 const rowNumberBytes = 4
 
 // permutationFile is a temporary file that records how sorting has moved the rows of a round's groups, so that
-// concurrent deletes can be rebased onto the outputs. Each sorted group has a section. A file per group would exhaust
-// the file descriptors.
+// concurrent deletes can be rebased onto the outputs. Each sorted group has its own byte range in the file, because a
+// file per group would exhaust the file descriptors.
 type permutationFile struct {
 	open func() (rowsort.File, error)
 	size atomic.Int64 // bytes that sections have reserved
 }
 
-// newPermutationFile returns a file that is created on first use and deleted when files is closed.
+// newPermutationFile returns a permutationFile whose temporary file is created in dir on first use, and deleted when
+// files is closed.
 func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 	return &permutationFile{open: sync.OnceValues(func() (rowsort.File, error) {
 		file, err := rowsort.TempFiles(dir)()
@@ -39,7 +40,7 @@ func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 }
 
 // permutation records how sorting moved a group's rows, so that a rebase can find an input row in the outputs. For each
-// output row in order, its section of the permutationFile holds the input row number as a uint32. Input rows are
+// output row in order, its byte range in a temporary file holds the input row number as a uint32. Input rows are
 // numbered from 0 across all inputs, not counting deleted rows. Result.outputPositions has an example.
 type permutation struct {
 	section *io.SectionReader
@@ -47,8 +48,8 @@ type permutation struct {
 	rows    int64 // rows recorded so far; they exceed the section if the manifests understate them
 }
 
-// newPermutation reserves a section of f in which to record the sort of up to the given number of rows. It returns nil
-// if f is nil, the file cannot be created or rows overflows a uint32. The rewrite then works as usual, but position
+// newPermutation reserves a byte range of f in which to record the sort of up to the given number of rows. It returns
+// nil if f is nil, the file cannot be created or rows overflows a uint32. The rewrite then works as usual, but position
 // deletes cannot be rebased onto its outputs.
 func (f *permutationFile) newPermutation(rows int64) *permutation {
 	if f == nil || rows < 0 || rows > math.MaxUint32 {
@@ -64,7 +65,8 @@ func (f *permutationFile) newPermutation(rows int64) *permutation {
 	return &permutation{section: io.NewSectionReader(file, start, size), buffer: bufio.NewWriterSize(io.NewOffsetWriter(file, start), 64<<10)}
 }
 
-// record saves the input row numbers of the next output rows. It does nothing if p is nil.
+// record notes where the next rows of the sorted output came from. numbers has the input row number of each, in output
+// order. It does nothing if p is nil.
 func (p *permutation) record(numbers []int64) {
 	if p == nil {
 		return
@@ -82,11 +84,12 @@ func (p *permutation) record(numbers []int64) {
 	}
 }
 
-// overflows reports whether more rows were recorded than p's section can hold.
+// overflows reports whether more rows were recorded than fit in the byte range that p has reserved in the temporary
+// file.
 func (p *permutation) overflows() bool { return p.rows*rowNumberBytes > p.section.Size() }
 
-// finish ends the recording, and returns p ready for outputRows. It returns nil if p is nil or incomplete, because a
-// write failed or the section was too small.
+// finish ends the recording of a sort, and returns p ready for outputRows. It returns nil if p is nil or incomplete,
+// because a write failed or more rows were recorded than p had reserved space for.
 func (p *permutation) finish() *permutation {
 	if p == nil || p.overflows() || p.buffer.Flush() != nil {
 		return nil

@@ -14,18 +14,20 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// The cache of inputs gets an eighth of a call's memory, and background uploads get a thirty-second. Together they use
-// about half of the headroom that groups leave for the garbage collector (see planner.LivePercent). They reserve
-// nothing, so they cannot block a group that needs the whole budget.
+// The read-ahead cache gets an eighth of the memory of a Rewrite call, and background uploads get a thirty-second.
+// Together they use about half of the headroom that groups leave for the garbage collector (see planner.LivePercent).
+// They reserve none of Options.Memory, so they cannot block a group that needs all of it.
 const (
 	cacheMemoryDivisor  = 8
 	uploadMemoryDivisor = 32
-	// singlePassCacheBytes is the cache size per core or concurrent group if data files are read only once.
+	// singlePassCacheBytes limits the read-ahead cache if data files are read only once. It is the size per CPU or per
+	// concurrent group, whichever are more.
 	singlePassCacheBytes = 32 << 20
 )
 
-// memoryFor returns the part of Options.Memory that a call with the given number of groups can count on: an equal share
-// for each group that runs concurrently. The cache and the uploads of the call are sized by it.
+// memoryFor returns the part of Options.Memory that a call of Rewrite or Check with the given number of groups can
+// count on: an equal share for each of its groups that run concurrently. It determines the memory for the call's
+// read-ahead cache and background uploads.
 func (r *Rewriter) memoryFor(groups int) int64 {
 	return cmp.Or(r.opts.Memory, defaultGroupMemory) / int64(r.opts.Parallel) * int64(min(groups, r.opts.Parallel))
 }
@@ -34,7 +36,7 @@ func (r *Rewriter) memoryFor(groups int) int64 {
 // all values. Those files are worth keeping in the cache after the rewrite.
 func (r *Rewriter) rereads(g planner.Group) bool { return r.opts.Verify || hasEqualityDeletes(g) }
 
-// newRewriteCache returns a cache that downloads the delete files and small data files of groups ahead of their use, in
+// newRewriteCache returns a cache that downloads the small delete files and data files of groups ahead of their use, in
 // the order in which a rewrite reads them. The caller must stop it.
 func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups []planner.Group) *tableio.Cache {
 	var sequences [][]tableio.File
@@ -55,9 +57,9 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 	return tableio.NewCache(ctx, tbl.FS, sequences, o)
 }
 
-// newCheckCache returns a cache that reads ahead the files that are needed to check results. If verify is set, those
-// include all inputs and outputs. It takes over the inputs that Rewrite has cached. Outputs always come from the object
-// store, so that the check sees what was stored. The caller must stop the cache.
+// newCheckCache returns a cache that reads ahead the small files that are needed to check results. If verify is set,
+// those include inputs and outputs. It reuses the inputs that Rewrite has cached, and empties Rewrite's cache. Outputs
+// always come from the object store, so that the check sees what was stored. The caller must stop the cache.
 func (r *Rewriter) newCheckCache(ctx context.Context, tbl *table.Table, results []Result, verify bool) *tableio.Cache {
 	o := tableio.CacheOptions{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
 	var sequences [][]tableio.File

@@ -18,8 +18,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// ErrChanged reports that another writer changed a group's files in a way that cannot be rebased.
-// The group must be planned again. It is wrapped by [Result.Err].
+// ErrChanged reports that another writer changed the table in a way that finished work cannot be rebased onto. The work
+// must be planned again. [Rewriter.Rebase] wraps it in the Err of each affected Result, and [Conversion.Rebase] in its
+// error.
 var ErrChanged = errors.New("another writer changed the input files concurrently")
 
 // Rebase adapts finished results to a newer snapshot, so that a concurrent commit does not waste the work. checked is
@@ -28,11 +29,12 @@ var ErrChanged = errors.New("another writer changed the input files concurrently
 //
 //   - New data files do not affect the results.
 //   - New equality deletes apply to the outputs as they did to the inputs, because the outputs keep the data sequence
-//     number of the snapshot that was read. The exception is a dropped key column.
+//     number of the snapshot that was read.
 //   - New position deletes and deletion vectors are translated to output positions. Rebase writes them, reads them
 //     back, and stores them in Result.Deletes, replacing any from an earlier call.
-//   - If an input was removed, a delete was undone, or the output position of a row is unknown, the result's Err wraps
-//     ErrChanged. The caller must remove that result's outputs.
+//   - If a result cannot be rebased, its Err wraps ErrChanged, and the caller must remove its outputs. For example, an
+//     input was removed, a delete was undone, a new equality delete has a dropped column as its key, or the output
+//     position of a deleted row is unknown.
 //
 // With Options.Verify, groups that get new deletes are verified again. The call can be retried unless the error wraps
 // outcome.ErrIntegrity.
@@ -174,7 +176,7 @@ func (rb rebaser) rebase(ctx context.Context, r *Rewriter, res *Result) error {
 }
 
 // checkInput checks that the input f can still be replaced in the new snapshot, and returns the deletes that apply to
-// it there. lineage reports whether the outputs preserve row IDs. The error wraps ErrChanged if f was removed, was
+// it there. lineage specifies whether the outputs preserve row IDs. The error wraps ErrChanged if f was removed, was
 // assigned other row IDs, or can no longer be rewritten.
 func (rb rebaser) checkInput(f snapshot.File, lineage bool) (snapshot.Applied, error) {
 	// A file that was removed and added again has a new sequence number and different deletes.

@@ -14,9 +14,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// CanRebaseLateDeletes reports whether [RebaseLateDeletes] can translate deletes from the inputs of res, which is
-// already committed, to its outputs. That requires that the output position of each input row is known, and that all
-// outputs are still live in head. It is false if head is nil.
+// CanRebaseLateDeletes reports whether [RebaseLateDeletes] can translate position deletes from the inputs of res to its
+// outputs, after res has been committed. That requires that the output position of each input row is known, and that
+// all outputs are still live in head. It is false if head is nil.
 func (res *Result) CanRebaseLateDeletes(head *snapshot.Snapshot) bool {
 	isGone := func(df iceberg.DataFile) bool { return head.ByPath[df.FilePath()] == nil }
 	return head != nil && res.knowsPositions() && !slices.ContainsFunc(res.Outputs, isGone)
@@ -83,8 +83,9 @@ func (rb rebaser) locateLateDeletes(ctx context.Context, res *Result, late delet
 	return res.outputPositions(deleted)
 }
 
-// addCurrentDeletes adds the rows that are already deleted from each data file to positions, because a new deletion
-// vector replaces all deletes of its file. It returns the replaced deletes.
+// addCurrentDeletes extends positions, the rows to delete by data file path, with the rows that head already deletes by
+// position from the same files. That is necessary because a new deletion vector supersedes all such deletes. It returns
+// the deletion vectors and file-scoped position delete files that the commit must remove.
 func (rb rebaser) addCurrentDeletes(ctx context.Context, head *snapshot.Snapshot, positions deletefile.Positions) (replaced []iceberg.DataFile, _ error) {
 	var files []snapshot.File
 	for path := range positions {

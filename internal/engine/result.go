@@ -29,8 +29,8 @@ type Result struct {
 	Orphans []string
 	// Pages counts how the pages of the outputs were produced.
 	Pages column.Counts
-	// NotCopied counts, by reason, the row groups of large files that were spliced instead of copied
-	// server-side. A reason that applies to the whole group counts once.
+	// NotCopied counts, by reason, the row groups of large files that were spliced instead of copied server-side. A
+	// reason that applies to a whole file or to the whole group counts once for that file or group.
 	NotCopied map[string]int
 
 	// Deletes are the delete files that Rebase wrote for rows that were deleted concurrently.
@@ -39,7 +39,7 @@ type Result struct {
 	ordered     bool           // the outputs preserve the input row order
 	permutation *permutation   // how sorting moved the rows; nil if unsorted or not recorded
 	created     []string       // every path that the group created
-	files       *tableio.Files // of the whole Rewrite call; nil for a group that another process rewrote
+	files       *tableio.Files // I/O of the whole Rewrite call; nil for a group that another process rewrote
 	cache       *tableio.Cache // inputs of the whole Rewrite call; Check empties it
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.

@@ -36,11 +36,11 @@ type Options struct {
 	// Progress, when set, is called after each output row group, and while a sort reads its inputs. Calls come from
 	// several goroutines.
 	Progress func(Progress)
-	// Logger receives one line per group. The zero value logs nothing.
+	// Logger receives the outcome of each group, and other diagnostics. The zero value logs nothing.
 	Logger zerolog.Logger
 	// TempDir is the directory for sort spills. The default is os.TempDir().
 	TempDir string
-	// TempSpace limits the sort spills. The default is no limit.
+	// TempSpace limits the disk space for sort spills. The default is no limit.
 	TempSpace *rowsort.Space
 	// Recompress disables server-side copies. If the table sets a compression level, spliced pages are also compressed
 	// again at that level.
@@ -67,7 +67,7 @@ type Rewriter struct {
 	// The groups of one call share these. They are set only in the copy of the Rewriter that the call makes.
 	settings     *tableSettings
 	permutations *permutationFile
-	unfinished   *atomic.Int64 // groups that still need a CPU, including those of concurrent calls
+	unfinished   *atomic.Int64 // groups that still need a CPU; those of concurrent calls count throughout
 }
 
 // New returns a Rewriter.
@@ -210,8 +210,9 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 }
 
 // rewriteUsable writes the outputs of res.Group, in several attempts if necessary. If an attempt fails because of an
-// input, it deletes the outputs so far and starts over: with more memory, with optional columns if the inputs disagree
-// on which are required, or without the files that are unusable. Those files move from res.Group to res.Skipped.
+// input or a lack of memory, it deletes the outputs so far and starts over: with more memory, with optional columns if
+// the inputs disagree on which are required, or without the files that are unusable. Those files move from res.Group to
+// res.Skipped.
 func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *Result) (err error) {
 	defer parallel.Recover(&err)
 	for a := (attempt{}); ; {
@@ -266,8 +267,8 @@ func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *R
 }
 
 // findAffected returns the files to leave out of res.Group after an attempt has failed with the error cause. It
-// examines all files of the group, so that the next attempt does not fail on another one. After the first failure, it
-// reads only footers. After a later failure, it decodes every file.
+// examines all files of the group, so that the next attempt does not fail on another one. It reads only footers if res
+// has no skipped files yet, and otherwise decodes every file.
 func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *Result, cause error) ([]SkippedFile, error) {
 	// After a second failure, reading every file is cheaper than one attempt for each corrupt one.
 	var decodeWithin *groupMemory
@@ -300,9 +301,9 @@ func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) 
 		Stringer("elapsed", res.Elapsed.Round(time.Millisecond)).Msg(msg)
 }
 
-// RemoveOutputs deletes every file created for results and returns the deleted paths, including any
-// that were already missing. It is idempotent and works even if ctx is canceled. It must not be
-// called once a commit may have applied.
+// RemoveOutputs deletes the files that Rewrite created for results, and returns the deleted paths, including any that
+// were already missing. It does not delete the files in Result.Deletes. It is idempotent and works even if ctx is
+// canceled. It must not be called once a commit may have applied.
 func (r *Rewriter) RemoveOutputs(ctx context.Context, tbl *table.Table, results []Result) (removed []string, err error) {
 	created := make(map[*tableio.Files][]string)
 	for _, res := range results {

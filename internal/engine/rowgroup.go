@@ -9,9 +9,10 @@ import (
 
 // All sizes of row groups are compressed.
 const (
-	// scanRowGroupBytes is the preferred maximum size of an output row group, unless the table sets a size. Smaller row
-	// groups slow down scans, because a reader sends a request for each column chunk that it needs, and each chunk
-	// repeats its dictionary. Files are divided evenly, so row groups have between half and all of this size.
+	// scanRowGroupBytes is the preferred maximum size of an output row group, unless the table sets a size or a row
+	// count. Smaller row groups slow down scans, because a reader sends a request for each column chunk that it needs,
+	// and each chunk repeats its dictionary. Files are divided evenly, so row groups usually have between half and all
+	// of this size.
 	scanRowGroupBytes = 32 << 20
 	// lookupRowGroupRows and lookupRowGroupBytes give sorted tables smaller row groups, which end once they reach both
 	// values. A lookup by the sort key skips all row groups but one, so it then reads less.
@@ -19,22 +20,23 @@ const (
 	lookupRowGroupBytes = 4 << 20
 	// defaultMaxRowGroupBytes limits the input bytes that go into one output row group, unless the table sets a size.
 	defaultMaxRowGroupBytes = 64 << 20
-	// minRowBytes is the least that a row counts against the size limit of a row group. It limits the number of tiny
-	// rows, because checks need memory for each row of a row group.
+	// minRowBytes limits the number of tiny rows in an output row group, because checks need memory for each row.
+	// Unless the table sets a row count, the limit is the row group's size limit divided by minRowBytes, or
+	// iceberg-go's default row count if that is higher.
 	minRowBytes = 16
-	// maxFragmentPercent is the percentage of the preferred size below which an input row group is merged with its
-	// neighbors instead of being copied server-side. It is less than half, so that the outputs of earlier runs are
-	// copied.
+	// maxFragmentPercent is the percentage of the preferred size of output row groups below which an input row group is
+	// merged with its neighbors instead of being copied server-side. It is less than half, so that the outputs of
+	// earlier runs are copied.
 	maxFragmentPercent = 35
-	// maxOvershootPercent is how far an encoded row group may exceed the table's size limit before it is split. Its
-	// size is only estimated in advance, and two halves would be further from the limit than a slightly larger row
-	// group is.
+	// maxOvershootPercent is the percentage by which an encoded row group may exceed the table's size limit for row
+	// groups before it is split. Its size is only estimated in advance, and two halves would be further from the limit
+	// than a slightly larger row group is.
 	maxOvershootPercent = 33
 )
 
 // maxRowGroupBytes returns the size limit for the row groups of a table, given enough memory. It is the table's
-// write.parquet.row-group-size-bytes, or 64 MiB by default. A larger setting counts only up to half the target file
-// size.
+// write.parquet.row-group-size-bytes, or 64 MiB by default. A larger setting is capped at half the target file size,
+// but not below 64 MiB.
 func maxRowGroupBytes(props iceberg.Properties, target planner.Target) int64 {
 	return min(int64(props.GetInt(table.ParquetRowGroupSizeBytesKey, defaultMaxRowGroupBytes)), max(defaultMaxRowGroupBytes, target.Size/2))
 }
@@ -67,8 +69,8 @@ func newRowGroupLimits(tbl *table.Table, g planner.Group, memory int64) rowGroup
 // preferredRows returns the number of rows that an output row group should not exceed, given the compressed size of a
 // row. It is at least 1.
 //
-// For example, with the default settings and rows of 128 bytes, it is 262,144 rows, which fill scanRowGroupBytes. A
-// sorted table gets lookupRowGroupRows instead, which is 131,072.
+// For example, with the default settings and rows of 128 bytes, it is 262,144 rows, which fill scanRowGroupBytes. For a
+// sorted table, it is 131,072 rows, which is lookupRowGroupRows.
 func (l rowGroupLimits) preferredRows(bytesPerRow float64) int64 {
 	rows := min(l.rows, rowsIn(l.bytes, bytesPerRow))
 	if !l.isAuto {

@@ -11,13 +11,14 @@ import (
 
 const (
 	// memoryPerWorker is the memory that a group needs for each worker that processes column chunks. A group with less
-	// memory gets fewer workers, but at least two if it has two CPUs.
+	// memory gets fewer workers, but at least two unless the process has only one CPU.
 	memoryPerWorker = 48 << 20
 	// queueBytesPerWorker is the most extra memory that a group takes per worker to build row groups concurrently. It
 	// holds the input and the output of one row group.
 	queueBytesPerWorker = 2 * defaultMaxRowGroupBytes
-	// maxQueuePercent is the percentage of a group's spare memory, its share minus its reservation, that it may use to
-	// build row groups concurrently. The rest is for the buffers of the workers.
+	// maxQueuePercent is the percentage of a group's spare memory that it may use to build row groups concurrently.
+	// Spare memory is the part of the group's equal share of Options.Memory that it did not reserve at its start. The
+	// rest of the spare memory is for the buffers of the workers.
 	maxQueuePercent = 66
 )
 
@@ -52,12 +53,12 @@ type parallelism struct {
 	queueBytes  int64 // memory beyond the group's reservation, for building several row groups at once
 }
 
-// parallelismFor returns the number of workers and the extra memory for a group that has reserved the given live
-// memory.
+// parallelismFor returns how many workers a group may have, and how much extra memory it may take to build row groups
+// concurrently. live is the memory that the group has reserved, without the garbage collector's headroom.
 //
-// For example, four groups run on 8 CPUs, so each may have 2 * 8 / 4 = 4 workers. A group has reserved 216 MiB of its
-// share of 350. It may take 66% of the other 134, or 88 MiB, as queueBytes. That leaves 262 MiB as workerBytes, which
-// is enough for all four workers.
+// For example, four groups run on 8 CPUs, so each may have 2 * 8 / 4 = 4 workers. A group has reserved 216 MiB of the
+// 350 that each may use. It may take 66% of the other 134, or 88 MiB, as queueBytes. That leaves 262 MiB as
+// workerBytes, which is enough for all four workers.
 func (r *Rewriter) parallelismFor(live int64) parallelism {
 	// Twice a fair part of the CPUs keeps them busy while other groups wait for the object store.
 	// A group with more than its share of the memory keeps others from running, and takes their CPUs.
@@ -72,9 +73,9 @@ func (r *Rewriter) parallelismFor(live int64) parallelism {
 	return p
 }
 
-// resourceShare holds the workers and the memory of a running group. It starts with the group's reservation, and grows
-// as other groups finish and leave their shares unused. It returns nothing until the group ends. Only its semaphores
-// are safe for concurrent use.
+// resourceShare holds the workers and the memory that a running group may use. It starts with the memory that the group
+// has reserved, and grows as other groups finish and leave memory and CPUs unused. It never shrinks until the group
+// ends. Only its semaphores are safe for concurrent use.
 type resourceShare struct {
 	rewriter *Rewriter
 	base     groupMemory // the reservation with which the group started
@@ -85,7 +86,8 @@ type resourceShare struct {
 	extra   int64               // live bytes that grow has reserved beyond base
 }
 
-// newResourceShare returns the share of a group that has reserved base. The caller must call release.
+// newResourceShare returns the resourceShare of a group that has reserved the memory base. It takes extra memory if
+// some is free, so the caller must call the result's release method.
 func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
 	s := &resourceShare{
 		rewriter: r, base: base, workers: parallel.NewSemaphore(int64(base.workers)),
@@ -95,9 +97,9 @@ func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
 	return s
 }
 
-// grow gives the group more memory and workers if its share allows more than it has, as after other groups have
-// finished. Half of the new memory is for loaded inputs, and half for row groups being built. grow never waits: it does
-// nothing if the memory is not free, or if another group is waiting for memory.
+// grow gives the group more memory and workers if an equal division among the running groups allows more than it has,
+// as after other groups have finished. Half of the new memory is for loaded inputs, and half for row groups being
+// built. grow never waits: it does nothing if the memory is not free, or if another group is waiting for memory.
 func (s *resourceShare) grow() {
 	p := s.rewriter.parallelismFor(s.base.total)
 	if p.queueBytes <= s.extra {
@@ -116,10 +118,12 @@ func (s *resourceShare) grow() {
 // outputBytes returns the memory limit for all output row groups that are being built or wait to be written.
 func (s *resourceShare) outputBytes() int64 { return s.base.output + s.extraOutputBytes() }
 
-// extraOutputBytes returns the part of outputBytes that grow has added to the group's reservation.
+// extraOutputBytes returns the memory for building output row groups that the group has gained through grow, beyond
+// what it reserved at its start.
 func (s *resourceShare) extraOutputBytes() int64 { return s.extra / 2 }
 
-// release returns the memory that grow has reserved. The group's initial reservation is released separately.
+// release frees the extra memory that grow has reserved. The memory that the group reserved at its start is released
+// separately.
 func (s *resourceShare) release() {
 	if memory := s.rewriter.memory; memory != nil {
 		memory.Release(planner.WithGCHeadroom(s.extra))

@@ -46,7 +46,7 @@ func newSizer(tbl *table.Table, g planner.Group, deleted map[string]*deletefile.
 	return &sizer{target: g.Target(), rowsTotal: rows, rowsEnd: rows, bytesPerRow: max(1, bytes) / float64(max(1, rows))}
 }
 
-// add records a row group that was written.
+// add records that a row group with the given rows and bytes was written, and updates the estimated size of a row.
 func (s *sizer) add(rows, bytes int64) {
 	s.rowsDone += rows
 	s.bytesDone += bytes
@@ -69,32 +69,34 @@ func (s *sizer) rowsLeftInFile(size int64) int64 {
 	return int64(float64(max(total/outputs, s.target.Min)-size) / s.bytesPerRow)
 }
 
-// outputPosition is the progress of an outputWriter, or a forecast of it.
+// outputPosition describes how far the writing of a group's output files has come: the rows written, the rows that wait
+// to be written, and the size of the open file. Its methods estimate how many more rows belong in that file.
 type outputPosition struct {
 	sizer     sizer
 	size      int64 // of the open file; 0 if there is none
 	unwritten int64 // rows that are queued or buffered, and not yet in a file
 }
 
-// rows returns the number of rows that the writer has received.
+// rows returns the number of the group's rows that are written, or queued or buffered for writing.
 func (p outputPosition) rows() int64 { return p.sizer.rowsDone + p.unwritten }
 
-// rowsLeft returns the number of rows that the writer has yet to receive.
+// rowsLeft returns the number of the group's live rows that are not yet written, queued or buffered.
 func (p outputPosition) rowsLeft() int64 { return p.sizer.rowsTotal - p.rows() }
 
 // rowsLeftInFile estimates how many more rows belong in the open file, after the queued and buffered rows.
 func (p outputPosition) rowsLeftInFile() int64 { return p.sizer.rowsLeftInFile(p.size) - p.unwritten }
 
-// isFull estimates whether the open file should end before the next rows, because at least half of them belong in a new
-// file. next is their number. pending is the number of rows that precede them, but that the writer has not received
-// yet. A file without rows is never full.
+// isFull estimates whether the open output file should end before the next rows, because at least half of them belong
+// in a new file. next is their number. pending is the number of rows that the caller will write before them, and that p
+// does not count yet. A file without rows is never full.
 func (p outputPosition) isFull(pending, next int64) bool {
 	hasRows := p.size > 0 || p.unwritten+pending > 0
 	return hasRows && pending+next/2 >= p.rowsLeftInFile()
 }
 
-// isNearlyFull estimates whether the open file should end before another next rows are written. Unlike isFull, it is
-// also true if the file has room for only a twentieth more rows, which would make a small row group.
+// isNearlyFull estimates whether the open output file should end before more rows are written. next is their number. It
+// is true if at least half of them belong in a new file. It is also true if the file has room for only 5% more rows,
+// which would make a small row group.
 func (p outputPosition) isNearlyFull(next int64) bool {
 	return p.isFull(0, max(next, (rowsIn(p.size, p.sizer.bytesPerRow)+p.unwritten)/10))
 }
@@ -148,8 +150,9 @@ func restrictsDictionaries(props iceberg.Properties) bool {
 	return props.GetInt(table.ParquetRowGroupLimitKey, lookupRowGroupRows) < lookupRowGroupRows
 }
 
-// addInput counts an input row group toward the size with which the outputs are compared. o are the writer options. If
-// they make a column of rg lose a delta encoding, any growth is allowed. addInput may be called concurrently with add.
+// addInput counts rg toward the uncompressed input size, against which the growth of the outputs is measured. o are the
+// writer options. If they make a column of rg lose a delta encoding, any growth is allowed. addInput may be called
+// concurrently with add.
 func (l *growthLimit) addInput(rg splice.RowGroup, o *splice.Options) {
 	l.inputUncompressed.Add(rg.UncompressedBytes())
 	if rg.ExpandsDeltas(o) {

@@ -26,8 +26,9 @@ type unusedDeleteFinder struct {
 	storage        iceio.IO
 }
 
-// find returns the delete files that applied only to rewritten files, or to no file at all. No existing position delete
-// references an output, so the outputs need only the equality deletes above their data sequence number.
+// find returns the delete files that the commit can remove: those that apply only to the data files that it replaces,
+// or to no file at all. It keeps equality deletes that are newer than the outputs' data sequence number, because they
+// apply to the outputs. No existing position delete references an output.
 //
 // A partition-scoped position delete file formally applies to the whole partition. find reads it and keeps it if it
 // references any remaining data file, because removing it would restore rows.

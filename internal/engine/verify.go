@@ -30,8 +30,8 @@ type auditor struct {
 	opts    audit.Options
 }
 
-// newAuditor returns an auditor for the files of src. A read fails if it needs a single buffer that is larger than r's
-// memory limit.
+// newAuditor returns an auditor for the files of src. A read fails if it needs a single buffer that is larger than both
+// Options.Memory and twice the memory that each concurrent group may use.
 func (r *Rewriter) newAuditor(ctx context.Context, src datafile.Source) (auditor, error) {
 	limit := max(r.opts.Memory, 2*r.groupShare())
 	reserve := func(bytes int64) (func(), error) {
@@ -152,8 +152,8 @@ func (a auditor) sumInputs(ctx context.Context, g planner.Group, deleted map[str
 }
 
 // sumFiles adds the rows of files to the checksum sum. It opens several files at once, and calls add to compute the
-// checksum of each, with an entry that excludes the file's rows in deleted. The checksums are combined in the order of
-// files.
+// checksum of each, with an audit.Entry that marks the file's rows in deleted as deleted. The checksums are combined in
+// the order of files.
 func (a auditor) sumFiles(
 	ctx context.Context, files []snapshot.File, deleted map[string]*deletefile.Bitmap, sum *audit.Checksum,
 	add func(context.Context, *audit.File, audit.Entry, *audit.Checksum) error,
@@ -208,7 +208,7 @@ func (a auditor) checkOutputs(ctx context.Context, res Result, sum *audit.Checks
 // metadata. If the file is corrupt or contradicts them, the error wraps outcome.ErrIntegrity.
 func checkOutput(ctx context.Context, file *audit.File, e audit.Entry, sum *audit.Checksum) error {
 	switch report, err := file.Check(ctx, e, sum); {
-	case errors.Is(err, audit.ErrCorrupt): // The table is intact, so the class must not suggest otherwise.
+	case errors.Is(err, audit.ErrCorrupt): // Do not wrap err, which would suggest that the table is corrupt.
 		return fmt.Errorf("%w: %s", outcome.ErrIntegrity, err.Error())
 	case err != nil:
 		return err

@@ -2,9 +2,9 @@ package gc
 
 import "sync/atomic"
 
-// Budget limits the number of files that a run deletes across all tables. Every attempted delete counts, whether or not
-// it succeeds. A step's removal of its own uncommitted files does not count. A nil Budget is unlimited. A Budget is
-// safe for concurrent use.
+// Budget limits how many files expiration, orphan removal and purges of the trash delete in one run, across all tables.
+// A delete that fails counts too. The cleanup after a commit attempt (DeleteUncommitted, DeleteOldMetadata) does not
+// count. A nil Budget is unlimited. A Budget is safe for concurrent use.
 type Budget struct {
 	limit     int
 	remaining atomic.Int64

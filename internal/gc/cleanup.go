@@ -31,14 +31,14 @@ type CleanupOptions struct {
 	//   - true: the trash is used even if GracePeriod is zero. A file that the trash cannot hold is kept.
 	//   - false: files are deleted at once, even those for which an earlier run has recorded a grace period.
 	UseTrash *bool
-	// IsOutOfTime, if not nil, reports whether the run's time is up. A sweep then stops moving files to the trash, and
-	// leaves the rest to the next run.
+	// IsOutOfTime, if not nil, reports whether the run's time is up. Cleanup.Sweep then stops moving files to the
+	// trash, and leaves the rest to the next run.
 	IsOutOfTime func() bool
-	// Batch is how many entries of expired manifests a sweep holds in memory at a time. A larger expiration reads the
-	// retained manifests once for each such batch. Zero means one million.
+	// Batch limits the memory of Cleanup.Sweep: it is how many live entries of expired manifests are held at a time. If
+	// there are more, the retained manifests are read once for each batch of that size. Zero means one million.
 	Batch int64
-	// DryRun is true if the result of Predict is shown to the operator. Predict then sends more requests to make its
-	// counts exact. The trash is tested without writing to it.
+	// DryRun is true if the step only shows the result of Cleanup.Predict to the operator. Predict then looks up files
+	// in the store to make its counts more exact, and tests the trash without writing to it.
 	DryRun bool
 }
 
@@ -61,10 +61,10 @@ type Cleanup struct {
 	opts  CleanupOptions
 	log   zerolog.Logger
 
-	intent    *pendingDelete   // recorded for this run's commit, which is not yet confirmed
+	intent    *pendingDelete   // for this run's commit, from Record until Confirm or Abandon
 	due       []*pendingDelete // the work of the next Sweep
 	obsolete  []*pendingDelete // finished, abandoned or invalid; to be removed from the record
-	outside   map[string]bool  // recorded dead files in locations that the operator has not yet permitted
+	outside   map[string]bool  // dead files in the record that are where compactor may not delete
 	recordErr error            // why the latest update of the record failed, or nil
 
 	verdict   ownership.Verdict // set by CheckOwnership
@@ -92,8 +92,9 @@ func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) 
 // although the options ask for the trash.
 func (c *Cleanup) Notes() []string { return c.notes }
 
-// Advice tells the operator how to permit deleting the dead files that were kept because they are outside the table's
-// directories. It covers the files of this run and of earlier runs, and is zero if there are none.
+// Advice returns advice for the operator about files of expired snapshots that were kept because they are outside the
+// directories in which compactor may delete. It covers the files of this run and of earlier runs, and is the zero value
+// if there are none.
 func (c *Cleanup) Advice() OutsideAdvice { return c.advice }
 
 // note adds a message to Notes, unless it is already there.
@@ -114,12 +115,13 @@ func (c *Cleanup) Unfinished() (snapshots int) {
 // IsPending reports whether the next Sweep has work.
 func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
 
-// Resume reads the table's cleanup record, and queues for the next Sweep the deletes that earlier runs have not
-// finished. It only reads, and sends one request if there is no record. If the record cannot be read, Resume only adds
-// a note, because leftover files are harmless.
+// Resume reads _compactor/cleanup.json, in which earlier expirations have recorded the deletes that they have not
+// finished, and queues those deletes for the next Sweep. It only reads, and sends one request if there is no record. If
+// the record cannot be read, Resume only adds a note, because leftover files are harmless.
 //
-// isExpiring says whether the step will expire more snapshots, and so will sweep in any case. If it is false, Resume
-// omits the work whose files were kept for a metadata file that still exists and that another catalog may use.
+// isExpiring says whether the step will expire more snapshots, and so will call Sweep in any case. If it is false,
+// Resume does not queue deletes that are still blocked: an earlier Sweep has kept the files because of a metadata file
+// that another catalog may use, and that metadata file still exists.
 func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
 	c.due = nil
 	files, err := tableio.Open(ctx, tbl)
@@ -164,9 +166,11 @@ func (c *Cleanup) noteUnresumed(err error) {
 	c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
 }
 
-// Validate checks the unfinished deletes that Resume has queued against the current table, because the cleanup record
-// is untrusted. It drops an entry whose commit did not apply or has lost a ref, or that names live files. Close later
-// removes such an entry from the record. An entry that cannot be checked stays in the record for a later run.
+// Validate compares the unfinished deletes that Resume has queued with the current table, because anyone who can write
+// to the table can forge their record, _compactor/cleanup.json. It drops an entry for expired snapshots unless their
+// commit is known to have applied without losing a branch or tag. It also drops an entry that names corrupt manifests,
+// or presents a live data or delete file as metadata. Close later removes the dropped entries from the record. An entry
+// that cannot be checked leaves the queue too, but stays in the record for a later run.
 //
 // Validate only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
@@ -199,10 +203,12 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 	return nil
 }
 
-// CheckOwnership returns ErrSkipped if another catalog entry or system controls the files of tbl, or if compactor may
-// not delete files in tbl's location. commits says whether the step will also commit, which needs further checks.
+// CheckOwnership returns ErrSkipped if another catalog entry or system controls the files of tbl, or if the step would
+// delete files and tbl's location is not known to belong to it. commits says whether the step will also commit, which
+// needs further checks.
 //
-// It also finds the other tables and metadata files that may need some of the files, which Predict and Sweep then keep.
+// It also finds the other tables, and the metadata files that another catalog may use, that can still reference files
+// of the expired snapshots. Predict and Sweep keep such files.
 func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits bool) error {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -228,9 +234,9 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 	return nil
 }
 
-// Predict counts and lists the files that Sweep would delete once the expiring snapshots are removed from tbl.
-// simulated is an in-memory copy of tbl without those snapshots. The result includes the files that earlier runs have
-// left.
+// Predict counts the files that Sweep would delete once the expiring snapshots are removed from tbl, and lists the
+// first result.MaxPaths of them. simulated is an in-memory copy of tbl without those snapshots. The result includes the
+// files that earlier runs have left.
 //
 // Predict only reads. It fails on any manifest that Sweep could not read either, so that the caller can stop before the
 // commit.
@@ -253,9 +259,11 @@ func (c *Cleanup) Predict(ctx context.Context, tbl, simulated *table.Table, expi
 	return files, err
 }
 
-// Record stores the intent to delete the files of the expiring snapshots, so that a later run can finish the work after
-// a crash. Call it before sending the commit that removes the snapshots from base. It replaces the intent of an earlier
-// commit attempt. A failure to store the intent does not stop the expiration.
+// Record notes in _compactor/cleanup.json that the files of the expiring snapshots are to be deleted, so that a later
+// run can finish the work after a crash. Call it before sending the commit that removes the snapshots from base. It
+// replaces the entry of an earlier commit attempt.
+//
+// A failure to write the file does not stop the expiration. A crash would then leave the files to orphan removal.
 func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []table.Snapshot) {
 	c.Abandon()
 	if len(expiring) > 0 {
@@ -264,11 +272,12 @@ func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []tabl
 	}
 }
 
-// Disclaim ensures that no later run deletes the files of the expiring snapshots. Call it instead of Record before a
-// commit that must keep those files, as with --keep-files. After an error, the commit must not be sent.
+// Disclaim ensures that no later expiration deletes the files of the expiring snapshots. Call it instead of Record
+// before a commit that must keep those files, as with --keep-files. After an error, the commit must not be sent.
 //
-// It removes from the cleanup record every entry that lists one of the snapshots. A run that was killed before its
-// commit may have left such an entry. A later run would take this commit for the killed run's, and delete the files.
+// It removes from _compactor/cleanup.json, the record of unfinished deletes, every entry that lists one of the
+// snapshots. A run that was killed before its commit may have left such an entry. A later run would take this commit
+// for the killed run's, and delete the files.
 func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []table.Snapshot) error {
 	_, pending, err := readPendingDeletes(ctx, base)
 	if err == nil {
@@ -280,9 +289,9 @@ func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []ta
 	return nil
 }
 
-// Abandon withdraws the intent that Record has stored, so that no sweep deletes its files. Call it if the commit has
-// failed, or has dropped a branch or tag that was created concurrently. The next update of the cleanup record, such as
-// Close, removes the entry.
+// Abandon undoes Record, so that Sweep does not delete the files of the snapshots that were to expire. Call it if the
+// commit has failed, or has dropped a branch or tag that was created concurrently. It sends no request: the next update
+// of _compactor/cleanup.json, as by Close, removes the entry.
 func (c *Cleanup) Abandon() {
 	if c.intent != nil {
 		c.obsolete = append(c.obsolete, c.intent)
@@ -290,8 +299,9 @@ func (c *Cleanup) Abandon() {
 	}
 }
 
-// Confirm marks the intent that Record has stored as committed, and queues its files for the next Sweep. Call it only
-// after the commit has applied and CheckLostRefs has passed. It does nothing if there is no such intent.
+// Confirm queues the snapshots that were passed to Record, so that the next Sweep deletes their files. It also tries to
+// note in _compactor/cleanup.json that their commit has applied. Call it only after that commit has applied and
+// CheckLostRefs has passed. It does nothing if Record was given no snapshots, or was undone by Abandon.
 func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
 	if r := c.intent; r != nil {
 		c.intent = nil
@@ -301,9 +311,10 @@ func (c *Cleanup) Confirm(ctx context.Context, tbl *table.Table) {
 	}
 }
 
-// Sweep deletes the files of the expired snapshots that Resume and Confirm have queued, or moves them to the trash.
-// Running out of budget or time is not an error: the next run continues. Sweep returns the total counts of all calls so
-// far, also with an error. It needs no claim, because later commits build only on retained snapshots.
+// Sweep deletes the files of the expired snapshots that Resume and Confirm have queued, or moves them to the trash. If
+// the catalog forbids deletes, it only counts them. Running out of delete budget or time is not an error: a later run
+// removes the rest. Sweep returns the total counts of all calls so far, also with an error. It needs no claim, because
+// later commits build only on retained snapshots.
 func (c *Cleanup) Sweep(ctx context.Context) (result.FileSweep, error) {
 	err := c.sweep(ctx)
 	if len(c.due) > 0 && c.recordErr != nil {
@@ -369,18 +380,18 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 	return nil
 }
 
-// adviseOutside sets the result of Advice, which tells the operator how to permit deleting dead files outside the
-// table's directories. It covers the files in found, which a sweep has just kept, and those that the cleanup record
-// lists.
+// adviseOutside sets the result of Advice, which tells the operator how to permit deleting expired files outside the
+// table's directories. The advice covers the paths in found, which Predict or Sweep has just come across, and the paths
+// that earlier calls and runs have recorded (c.outside).
 func (c *Cleanup) adviseOutside(ctx context.Context, tbl *table.Table, found []string) {
 	if files := slices.AppendSeq(slices.Clone(found), maps.Keys(c.outside)); len(files) > 0 {
 		c.advice = newOutsideAdvice(ctx, c.owner, tbl, files)
 	}
 }
 
-// recordOutside stores in the cleanup record the dead files that s has kept because they are outside the table's
-// directories. A later run can then delete them, once the operator has permitted their location. By that time, the
-// manifests that led to the files are gone.
+// recordOutside stores in _compactor/cleanup.json the paths of the expired files that s has kept because they are
+// outside the table's directories, up to maxOutsideFiles. A later run can then delete them, once the operator has
+// permitted their location. It could not find them otherwise, because the manifests that list them are gone by then.
 func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(s.current).UUID()}
 	for _, path := range s.outside {
@@ -398,16 +409,17 @@ func (c *Cleanup) recordOutside(ctx context.Context, s *sweep) {
 	}
 }
 
-// Close removes the finished, abandoned and invalid entries from the table's cleanup record, even if ctx is done. A dry
-// run must not call it, because it writes.
+// Close removes the finished, abandoned and invalid entries from _compactor/cleanup.json, the table's record of
+// unfinished deletes, even if ctx is done. A failure is only logged. A dry run must not call it, because it writes.
 func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
 	c.save(ctx, tbl)
 }
 
-// save writes pending to the table's cleanup record, and removes the entries in c.obsolete from it. A failure is only
-// logged and kept in c.recordErr, because the record is optional. save does nothing if the catalog forbids deletes.
+// save writes pending to _compactor/cleanup.json, the table's record of unfinished deletes, and removes the entries in
+// c.obsolete from it. A failure is only logged and kept in c.recordErr, because an expiration works without the record.
+// save does nothing if the catalog forbids deletes.
 func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendingDelete) {
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return

@@ -20,8 +20,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// maxOutsideFiles is the most paths that the cleanup record lists of dead files that were kept because they are outside
-// the table's directories. That many paths take about 4 MiB.
+// maxOutsideFiles limits how many paths _compactor/cleanup.json stores of expired files that could not be deleted
+// because they are outside the table's directories. That many paths take about 4 MiB.
 const maxOutsideFiles = 25_000
 
 // pendingDelete is the intent to delete the files of the snapshots that one of compactor's commits expires. It is an
@@ -42,7 +42,7 @@ const maxOutsideFiles = 25_000
 //     S2, and has lost no ref. Otherwise it is discarded, and the files are left to orphan removal.
 //   - After 3, or during 4, the entry is swept. The files that are already gone are skipped.
 //
-// The record is untrusted. It only names the manifest lists from which a sweep starts, and Sweep decides what is dead.
+// The record is untrusted. Cleanup.Sweep takes from it only where to start, and checks each file against the table.
 type pendingDelete struct {
 	ID        string `json:"id"`
 	TableUUID string `json:"table-uuid"` // Tables can share a location.
@@ -62,13 +62,14 @@ type pendingDelete struct {
 	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
 	// GracePeriod is how long the files must remain restorable.
 	GracePeriod time.Duration `json:"grace-period-ns,omitempty"`
-	// KeptFor names the metadata files that another catalog may use, if the last sweep has kept files because of them.
+	// KeptFor is set if the last Cleanup.Sweep has kept some of the files because a metadata file that another catalog
+	// may use still references them. It lists the metadata files that another catalog may use.
 	KeptFor []string `json:"kept-for,omitempty"`
 
 	isResumed bool // the entry was read from the record, not created by this run
 }
 
-// recordedSnapshot is a snapshot as the cleanup record stores it, with only the fields that are needed to find its
+// recordedSnapshot is a snapshot as _compactor/cleanup.json stores it, with only the fields that are needed to find its
 // files.
 type recordedSnapshot struct {
 	ID           int64    `json:"snapshot-id"`
@@ -77,8 +78,9 @@ type recordedSnapshot struct {
 	Manifests    []string `json:"manifests,omitempty"` // Format version 1 allows this instead of a manifest list.
 }
 
-// newPendingDelete returns the unconfirmed entry of the cleanup record for a commit that removes the expiring snapshots
-// from base. gracePeriod is how long their files must stay in the trash.
+// newPendingDelete returns the entry of _compactor/cleanup.json for a commit that will remove the expiring snapshots
+// from base. The entry is marked as unconfirmed, because the commit may yet fail. gracePeriod is how long their files
+// must stay in the trash.
 func newPendingDelete(base *table.Table, expiring []table.Snapshot, gracePeriod time.Duration) *pendingDelete {
 	meta := base.Metadata()
 	r := &pendingDelete{ID: rand.Text(), TableUUID: catalog.IdentityOf(base).UUID(), UnconfirmedOn: base.MetadataLocation(), GracePeriod: gracePeriod}
@@ -114,8 +116,8 @@ func newPendingDelete(base *table.Table, expiring []table.Snapshot, gracePeriod 
 	return r
 }
 
-// tableSnapshots converts the snapshots of the cleanup record to the type that manifest readers accept. Only the IDs
-// and the locations of the manifests are set.
+// tableSnapshots converts snapshots that were stored in _compactor/cleanup.json to the type that manifest readers
+// accept. Only the ID, the parent's ID and the locations of the manifest list or manifests are set.
 func tableSnapshots(recorded []recordedSnapshot) []table.Snapshot {
 	snapshots := make([]table.Snapshot, len(recorded))
 	for i, s := range recorded {
@@ -130,8 +132,9 @@ func (d *pendingDelete) hasAny(ids []int64) bool {
 	return slices.ContainsFunc(d.Snapshots, func(s recordedSnapshot) bool { return set[s.ID] })
 }
 
-// readPendingDeletes returns the cleanup record in tbl's location, and its entries. They can include the entries of
-// other tables in that location. A record that is missing or cannot be decoded has no entries, and is not an error.
+// readPendingDeletes reads _compactor/cleanup.json, the record of the deletes that expirations have not finished. It
+// returns a handle to that record, and its entries. They can include the entries of other tables in tbl's location. A
+// record that is missing or cannot be decoded has no entries, and is not an error.
 func readPendingDeletes(ctx context.Context, tbl *table.Table) (records.Record, []*pendingDelete, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -146,9 +149,9 @@ func readPendingDeletes(ctx context.Context, tbl *table.Table) (records.Record, 
 	return record, slices.DeleteFunc(pending, func(r *pendingDelete) bool { return r == nil }), err
 }
 
-// updatePendingDeletes adds or replaces the entries in stored, and deletes the entries in removed, in tbl's cleanup
-// record. It reads the record again first, so that it keeps the entries of concurrent runs. It deletes a record that
-// becomes empty.
+// updatePendingDeletes rewrites tbl's _compactor/cleanup.json: it adds or replaces the entries in stored, and drops the
+// entries in removed. It reads the file again first, to keep the entries that other runs have added until then. It
+// deletes the file once no entry is left.
 func updatePendingDeletes(ctx context.Context, tbl *table.Table, stored, removed []*pendingDelete) error {
 	changed := slices.Concat(stored, removed)
 	if len(changed) == 0 {
@@ -172,9 +175,9 @@ func updatePendingDeletes(ctx context.Context, tbl *table.Table, stored, removed
 	}
 }
 
-// confirmDead returns those of the recorded paths that are safe to delete. The paths come from the cleanup record,
-// which anyone who can write to the table can forge. It therefore drops the files that current references, and the
-// files in the table's location that lack the extension of an Iceberg file. It modifies recorded.
+// confirmDead filters recorded, the paths that _compactor/cleanup.json lists as waiting to be deleted, and returns the
+// rest. Anyone who can write to the table can forge that list. confirmDead therefore drops the files that current
+// references, and the files in the table's location that lack the extension of an Iceberg file. It modifies recorded.
 func confirmDead(ctx context.Context, current *table.Table, recorded []string) ([]string, error) {
 	if len(recorded) == 0 {
 		return nil, nil
@@ -188,11 +191,13 @@ func confirmDead(ctx context.Context, current *table.Table, recorded []string) (
 	}), nil
 }
 
-// isValid reports whether the files of d, which was read from the untrusted cleanup record, may be swept. retained are
-// all snapshots of current. It also drops from d any statistics file that lacks the extension of an Iceberg file.
+// isValid reports whether the deletes that d describes may be carried out. d was read from _compactor/cleanup.json,
+// which can be outdated or forged. retained are all snapshots of current. It also drops from d any statistics file that
+// lacks the extension of an Iceberg file.
 //
-// The result is false if d's commit did not apply or has lost a ref, or if d names corrupt manifests or live files. The
-// caller then discards d. An error means that the check could not be completed, and can be repeated later.
+// If d lists snapshots, the result is false unless their commit is known to have applied without losing a branch or
+// tag. It is also false if d names corrupt manifests, or presents a live data or delete file as metadata. The caller
+// then discards d. An error means that the check could not be completed, and can be repeated later.
 func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retained []table.Snapshot) (bool, error) {
 	// An entry that only lists files by name is checked later, by confirmDead.
 	if len(d.Snapshots)+len(d.Statistics) == 0 {

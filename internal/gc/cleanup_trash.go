@@ -21,9 +21,9 @@ func (o CleanupOptions) requiresTrash() bool { return o.UseTrash != nil && *o.Us
 // skipsTrash reports whether the operator has explicitly turned the trash off.
 func (o CleanupOptions) skipsTrash() bool { return o.UseTrash != nil && !*o.UseTrash }
 
-// gracePeriod returns how long the files of the next sweep stay in the trash, or 0 if they are deleted at once. It is
-// the longest of this run's period and the periods that earlier runs have recorded for their unfinished deletes. If the
-// operator has turned the trash off, it is 0 in any case.
+// gracePeriod returns how long the files that the next Sweep removes stay in the trash, or 0 if they are deleted at
+// once. It is the longest of this run's period and the periods that earlier runs have recorded for their unfinished
+// deletes. If the operator has turned the trash off, it is 0 in any case.
 func (c *Cleanup) gracePeriod() time.Duration {
 	if c.opts.skipsTrash() {
 		return 0
@@ -36,8 +36,8 @@ func (c *Cleanup) gracePeriod() time.Duration {
 }
 
 // IsStoreFull reports whether the store rejects even an empty file for lack of space. The caller can then make room for
-// its commit, by purging the trash or by finishing the deletes of earlier runs. If there is neither a grace period nor
-// such unfinished work, nothing could make room, so IsStoreFull returns false without a request.
+// its commit, by purging the trash or by finishing the deletes of earlier runs. If the options have no grace period and
+// no such deletes are queued, IsStoreFull returns false without a request.
 func (c *Cleanup) IsStoreFull(ctx context.Context, tbl *table.Table) bool {
 	return (c.opts.GracePeriod > 0 || c.IsPending()) && store.IsFull(c.probeTrash(ctx, tbl))
 }
@@ -66,8 +66,8 @@ func (c *Cleanup) probeTrash(ctx context.Context, tbl *table.Table) error {
 	return c.trash.Probe(ctx, c.opts.DryRun)
 }
 
-// trashRequiredError returns the ErrSkipped for files that are kept because the operator has required the trash, and
-// cause prevents its use.
+// trashRequiredError returns the ErrSkipped that explains why files are kept: the operator has required the trash, but
+// it cannot be used because of cause.
 func trashRequiredError(cause error) error {
 	return outcome.Mark(outcome.ErrSkipped,
 		fmt.Errorf("%w; the trash is required; to delete files at once, turn off expire.use_trash (--use-trash=false)", cause))

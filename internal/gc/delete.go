@@ -17,9 +17,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// DeleteOptions configures the deletion of dead files.
+// DeleteOptions holds the options that expiration, orphan removal and purges of the trash have in common.
 type DeleteOptions struct {
-	// GracePeriod is how long dead files stay in the trash. Zero deletes them at once.
+	// GracePeriod is how long removed files stay in the trash. Zero deletes them at once.
 	GracePeriod time.Duration
 	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
 	OverrideDeleteDisabled bool
@@ -30,7 +30,8 @@ type DeleteOptions struct {
 	Progress func(done, total int)
 }
 
-// isForbidden reports whether the catalog has disabled deletes for files, and the operator has not overridden that.
+// isForbidden reports whether nothing may be deleted from the storage files: the catalog has set
+// s3.delete-enabled=false, and the operator has not overridden that.
 func (o DeleteOptions) isForbidden(files *store.FS) bool {
 	return files.DeletesDisabled() && !o.OverrideDeleteDisabled
 }
@@ -41,9 +42,9 @@ func (o DeleteOptions) reportProgress(done, total int) {
 	}
 }
 
-// DeleteUncommitted deletes the files at paths, without the trash and wherever they are. The caller must know that
-// compactor wrote them and that no commit can reference them. It continues after ctx is canceled, and does not count
-// against a Budget.
+// DeleteUncommitted deletes the files at paths at once, without the trash, even if they are outside the table's
+// directories. The caller must know that compactor wrote them and that no commit can reference them. It ignores the
+// cancellation of ctx, gives up after 30 seconds, and does not count against a Budget.
 func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) error {
 	ctx, cancel := store.CleanupContext(ctx)
 	defer cancel()
@@ -55,7 +56,8 @@ func DeleteUncommitted(ctx context.Context, tbl *table.Table, paths []string) er
 	return err
 }
 
-// logPlannedDelete writes a file that would be deleted to the debug log. It is used once the report's list is full.
+// logPlannedDelete writes the path of a file that would be deleted to the debug log. A report lists only the first
+// result.MaxPaths such files, and the others are logged this way.
 func logPlannedDelete(log zerolog.Logger, path string) {
 	log.Debug().Str("path", path).Msg("delete planned")
 }

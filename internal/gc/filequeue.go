@@ -16,17 +16,18 @@ import (
 )
 
 const (
-	// fileBlockSize is the number of files that are compressed together. Orphan removal deletes a block
-	// with one request, so it is also the limit of S3's DeleteObjects.
+	// fileBlockSize is the number of entries of a fileQueue that are compressed together. Orphan removal deletes up to
+	// that many files with one request, so the value matches the limit of S3's DeleteObjects.
 	fileBlockSize = 1000
 
-	// maxUnpackedFiles is how many files of a fileQueue are held uncompressed at a time.
+	// maxUnpackedFiles is the most entries of a fileQueue that are decompressed in memory at once, to sort them or to
+	// yield them as a chunk.
 	maxUnpackedFiles = 100_000
 )
 
-// fileQueue is a queue of files that is compressed in memory. The paths of a table differ in little
-// more than a UUID, so a file takes about 30 bytes instead of 200. The zero value is an empty queue.
-// It is not safe for concurrent use.
+// fileQueue is a queue of the paths, sizes and modification times of files, which is compressed in memory. The paths of
+// a table differ in little more than a UUID, so a file takes about 30 bytes instead of 200. The zero value is an empty
+// queue. It is not safe for concurrent use.
 type fileQueue struct {
 	count int   // number of files
 	size  int64 // approximate memory use in bytes
@@ -36,7 +37,7 @@ type fileQueue struct {
 	encoder *zstd.Encoder
 }
 
-// unpackedSize estimates the memory, in bytes, that files take while they are not compressed.
+// unpackedSize estimates the memory, in bytes, that files take as uncompressed entries of a fileQueue.
 func unpackedSize(files ...result.OrphanFile) (size int64) {
 	const overhead = 64
 	for _, f := range files {

@@ -11,8 +11,8 @@ import (
 )
 
 // guestFiles finds out whether a file is referenced by a guest, that is, by another table that writes to this table's
-// location. An example is a renamed table whose files its successor has imported. A guest's manifests are read only
-// once a file in that guest's directories is in question.
+// location. An example is a renamed table whose files its successor has imported. A guest's manifests are not read
+// until a caller asks about a file in that guest's directories.
 type guestFiles struct {
 	guests []ownership.Guest
 	refs   *references      // of all guests that were read so far
@@ -62,8 +62,8 @@ func (g *guestFiles) checkOrphans(ctx context.Context, orphans *fileQueue) error
 	return nil
 }
 
-// load adds the files that guest references to g.refs. Each table is read only once, and a later call returns the same
-// error.
+// load adds to g.refs the files that guest, another table in the same location, references. Each table is read only
+// once, and a later call returns the same error.
 func (g *guestFiles) load(ctx context.Context, guest ownership.Guest) error {
 	if _, isRead := g.read[guest.Name]; !isRead {
 		other, err := guest.Load(ctx)

@@ -38,12 +38,12 @@ type listing struct {
 	usage             *usageTally          // Nil unless storage usage is measured.
 
 	candidates      fileQueue                 // Unreferenced files that are old enough to be orphans.
-	recent          fileQueue                 // Files that are too young to be candidates, as many as fit. They are only counted.
+	recent          fileQueue                 // Unreferenced files that are too young, for Measure. May be incomplete.
 	archived        map[tablepath.Hash]bool   // Candidates in an archive storage class.
 	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
 	perRoot         []int                     // Number of listed objects per root.
-	referencedLoose []uint64                  // Sorted loose hashes of the referenced files.
-	aliases         map[uint64]struct{}       // Loose hashes of references that were listed under another spelling.
+	referencedLoose []uint64                  // tablepath.LooseHash of each referenced file, sorted.
+	aliases         map[uint64]struct{}       // Those of referencedLoose that an unreferenced object also matches.
 	metadata        map[string][]store.Object // Unreferenced metadata files, by directory.
 	otherFormats    map[string]string         // Format name, by location of a table that is not an Iceberg table.
 	versionHintDirs []string                  // Directories that have a version hint.
@@ -63,9 +63,10 @@ func (l *listing) observeMetadataSize(o store.Object) {
 	l.largestMetadata = max(l.largestMetadata, size)
 }
 
-// metadataReads returns how many metadata files can be read concurrently within the memory limit, and at least 1. Each
-// read is assumed to need four times the size of the largest listed file. For example, a limit of 256 MiB and a largest
-// file of 16 MiB allow 4 reads.
+// metadataReads returns how many metadata files can be read concurrently within l.memoryLimit, from 1 to
+// parallel.Requests. Each read is assumed to need four times the uncompressed size of the largest listed metadata file.
+// For example, a limit of 256 MiB and a largest file of 16 MiB allow 4 reads. Without a limit or a listed metadata
+// file, the result is defaultMetadataReads.
 func (l *listing) metadataReads() int {
 	if l.largestMetadata <= 0 || l.memoryLimit == 0 {
 		return defaultMetadataReads
@@ -123,7 +124,7 @@ func (l *listing) list(ctx context.Context, files *store.FS) error {
 // classify decides by its path and age whether the object o, which was listed under root, may be an orphan. It adds o
 // to l.candidates unless:
 //
-//   - the table references it, or an expiration deletes it;
+//   - the table references it, or the dry run of the preceding expiration has already reported it;
 //   - it is a version hint or a metadata file (Orphans.planVersions adds the obsolete metadata files later);
 //   - its name or a parent directory is hidden, that is, starts with "_" or ".";
 //   - the object store does not report its age; or
@@ -203,8 +204,9 @@ func orphanFile(o store.Object) result.OrphanFile {
 	return result.OrphanFile{Path: o.Path, Bytes: o.Size, Modified: o.ModTime.UTC()}
 }
 
-// isHidden reports whether a segment of a path relative to the root starts with "_" or ".".
-// Directories of partition fields with such names are not hidden.
+// isHidden reports whether orphan removal ignores a file because its name, or that of a parent directory, starts with
+// "_" or ".". relative is the file's path within the listed directory. The directories of partition fields with such
+// names do not count as hidden.
 func (l *listing) isHidden(relative string) bool {
 	for part := range strings.SplitSeq(relative, "/") {
 		if part == "" || (part[0] != '_' && part[0] != '.') {
@@ -231,10 +233,10 @@ func hiddenPartitionPrefixes(meta table.Metadata) []string {
 	return out
 }
 
-// orphans returns the candidates of the finished listing, without those that may be in use. It drops the files under
-// otherTrees, which are the directories of other tables.
+// orphans returns the old, unreferenced files that the finished listing has found, without those that may be in use. It
+// drops the files under otherTrees, which are the directories of other tables.
 //
-// It also drops a candidate whose path may be another spelling of a referenced file that was not listed, such as
+// It also drops a file whose path may be another spelling of a referenced file that was not listed, such as
 // data/a.parquet for data//a.parquet. If the two paths name different object stores, it returns ErrSkipped instead. It
 // also returns ErrSkipped if the listing has none of the live files that it should have.
 func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
@@ -276,8 +278,8 @@ func (l *listing) orphans(otherTrees []string) (*fileQueue, error) {
 	return &l.candidates, nil
 }
 
-// lookupLoose looks up p in a map whose keys are loose hashes (tablepath.LooseHash). It therefore also finds a path
-// that differs from p only in its object store, URL escapes or extra slashes.
+// lookupLoose looks up p in a map whose keys are results of tablepath.LooseHash. That hash ignores the object store,
+// URL escapes and extra slashes, so lookupLoose also finds a path that differs from p only in these.
 func lookupLoose[V any](set map[uint64]V, p tablepath.Path) (V, bool) {
 	for _, h := range p.LooseHashes() {
 		if v, ok := set[h]; ok {

@@ -35,7 +35,7 @@ type namedRef struct {
 	name         string
 	manifestList string // Manifest list of the ref's snapshot.
 	metadataFile string // Metadata file that contains the ref.
-	pastMaxAge   bool   // The ref is older than max-ref-age-ms, so its removal is expected.
+	pastMaxAge   bool   // Its snapshot is older than max-ref-age-ms, so the ref's removal is expected.
 }
 
 // refState returns the snapshots and refs of v. If the table's maximum ref age is
@@ -131,9 +131,10 @@ func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []st
 	return states, nil
 }
 
-// checkLostRefs returns ErrSkipped if tbl's metadata log shows a branch or tag that an expiration has dropped by
-// accident, and that can still be recovered. Orphan removal would otherwise delete the files of that ref. A ref can be
-// recovered while its manifest list exists.
+// checkLostRefs returns ErrSkipped if tbl's metadata log shows a lost branch or tag that can still be recovered. A ref
+// counts as lost if one commit has dropped both the ref and its snapshot before the ref's maximum age, as happens when
+// it is created during an expiration. Without this check, orphan removal would delete the files of that ref. A ref can
+// be recovered while its manifest list exists.
 //
 // accepted names the refs whose loss the operator has accepted. A loss that predates the metadata log is not detected.
 func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, accepted []string) error {
@@ -163,9 +164,13 @@ func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *
 // unavailable, so a lost ref cannot be ruled out.
 var errIncompleteHistory = errors.New("the metadata history is incomplete, so a lost branch or tag cannot be ruled out")
 
-// refsLostBetween returns the branches and tags that were dropped together with their snapshot between the version base
-// and the later version after. It returns errIncompleteHistory if the metadata log does not reach back to base, or if a
-// version is unreadable.
+// refsLostBetween returns the branches and tags that an expiration may have dropped by accident: those that disappeared
+// together with their snapshot, before their maximum age, and have not come back. base is the version on which the
+// expiration was planned, and after is a version that was loaded after its commit.
+//
+// If no version lies between the two, nobody can have created a ref concurrently, so it returns nil without comparing
+// them. The error wraps errIncompleteHistory if the metadata log of after does not reach back to base, or if a version
+// is missing or unreadable.
 func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef, error) {
 	log := history.MetadataLog(after.Metadata())
 	baseIndex := slices.IndexFunc(log, func(p string) bool { return tablepath.Canonical(p) == tablepath.Canonical(base.MetadataLocation()) })
@@ -204,7 +209,8 @@ func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
 // math.MaxInt64 if there is no limit. An invalid value is an error that wraps ErrSkipped, because the value may have
 // been meant to retain a tag.
 func MaxRefAge(props iceberg.Properties) (int64, error) {
-	for _, key := range []string{table.MaxRefAgeMsKey, "max-ref-age-ms"} { // Older versions of iceberg-go set the second key.
+	// Older versions of iceberg-go set the second key.
+	for _, key := range []string{table.MaxRefAgeMsKey, "max-ref-age-ms"} {
 		value, ok := props[key]
 		if !ok {
 			continue

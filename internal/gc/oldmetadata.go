@@ -27,8 +27,8 @@ const duplicateSearchTimeout = 5 * time.Second
 // It is meant for catalogs where the client writes metadata files. A REST catalog does this on the server, and
 // iceberg-go does it only in Transaction.Commit, which compactor does not use.
 //
-// It keeps the files if another catalog entry may use them. Orphan removal later deletes the files that remain, also
-// after an error.
+// It deletes nothing if the table or the catalog forbids deletes, or if another catalog entry may use the files. Files
+// that remain, also after an error, are left to orphan removal.
 func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *table.Table, committed table.Metadata) error {
 	props := committed.Properties()
 	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || ownership.MayDelete(props) != nil {

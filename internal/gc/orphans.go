@@ -28,8 +28,8 @@ import (
 // files may belong to a write that has not been committed yet.
 const MinOrphanAge = 24 * time.Hour
 
-// ratioCheckMinOrphans is the number of orphans in one listed directory from which OrphanOptions.MaxRatio applies.
-// Fewer orphans never stop the step, whatever their share of the files.
+// ratioCheckMinOrphans is the fewest orphans that a listed directory must have before OrphanOptions.MaxRatio is
+// checked. Fewer orphans pass that check, whatever their fraction of the files.
 const ratioCheckMinOrphans = 100
 
 // candidateMemoryDivisor limits the list of possible orphans to a quarter of the memory budget.
@@ -45,8 +45,8 @@ type OrphanOptions struct {
 	OlderThan time.Duration
 	// Cutoff, if not zero, also requires that an orphan was last modified before this time.
 	Cutoff time.Time
-	// MaxRatio stops the step if a larger fraction of a listed directory looks like orphans. Zero means no limit if the
-	// files go to the trash, and otherwise 0.5.
+	// MaxRatio stops the step if a listed directory has at least 100 orphans, and they exceed this fraction of its
+	// files. Zero means no limit if the files go to the trash, and otherwise 0.5.
 	MaxRatio float64
 	// RiskInFlight allows an OlderThan below MinOrphanAge, which can delete the files of uncommitted writes.
 	RiskInFlight bool
@@ -68,7 +68,8 @@ type OrphanOptions struct {
 	IncludeOtherFiles bool
 	// DryRun reports the orphans without deleting them.
 	DryRun bool
-	// MetadataOnly makes a dry run only find out whether there is work. It skips the checks that precede a delete.
+	// MetadataOnly makes a dry run only find out whether there is work. It skips the last safety checks, which cost
+	// further requests.
 	MetadataOnly bool
 
 	// Measure makes a dry run also report how the table's storage is used: it calls Orphans.Measure instead of
@@ -80,10 +81,10 @@ type OrphanOptions struct {
 }
 
 // Orphans is the plan to delete the files that a table does not reference. A step calls Find to fill the plan, and
-// CopyToTrash to copy a chunk of it to the trash. Under the claim, it then calls Recheck and DeleteBatch. It repeats these
-// three calls as needed, and ends with Close. An Orphans is not safe for concurrent use.
+// CopyToTrash to copy a chunk of it to the trash. Under the claim, it then calls Recheck and DeleteBatch. It repeats
+// these three calls as needed, and ends with Close. An Orphans is not safe for concurrent use.
 //
-// A file is in the plan only if it is:
+// A file is deleted only if it is:
 //
 //   - under a listed directory of this table and outside every other table's directories;
 //   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of the table as of the
@@ -114,14 +115,14 @@ type Orphans struct {
 
 	trash    *trash.Trash
 	archived int                 // orphans that cannot be copied to the trash until they are retrieved
-	spared   []result.OrphanFile // planned files that are kept, because a commit has referenced them since
+	spared   []result.OrphanFile // files that are kept after all, because a commit since Find references them
 	unstaged []result.OrphanFile // orphans that were taken from the queue, but not copied to the trash
 
 	unanswered []result.OrphanFile // files whose delete was canceled, but which the store may still delete
 	recheckErr error               // the first error of Recheck, which every later call returns
 }
 
-// NewOrphans returns an empty plan for the table that owner checks.
+// NewOrphans prepares orphan removal for the table that owner checks. The result knows no orphans until Find is called.
 func NewOrphans(owner *ownership.Checker, o OrphanOptions, log zerolog.Logger) *Orphans {
 	return &Orphans{
 		owner: owner, opts: o, log: log, rep: &result.Orphans{Roots: []string{}, DryRun: o.DryRun},
@@ -145,15 +146,16 @@ func (o *Orphans) Notes() []string {
 		" in an archive storage class, from which nothing can be copied to the trash; to delete such files, set orphans.grace_period to 0")
 }
 
-// isEstimate reports whether this is a dry run that only asks whether there are orphans, and so can skip the checks
-// that precede a delete.
+// isEstimate reports whether this is a dry run that only asks whether there are orphans, and so can skip the last
+// safety checks, which only protect deletes.
 func (o *Orphans) isEstimate() bool { return o.opts.DryRun && o.opts.MetadataOnly }
 
-// Remaining returns the number of orphans that are not yet deleted.
+// Remaining returns the number of orphans that still wait to be deleted. It excludes those whose delete, or whose copy
+// to the trash, has failed.
 func (o *Orphans) Remaining() int { return len(o.batch) + o.orphans.count + len(o.unstaged) }
 
-// List adds the first result.MaxPaths files of the plan to the report of a dry run, and writes the others to the debug
-// log.
+// List adds the first result.MaxPaths orphans that Find has found to the report of a dry run, and writes the others to
+// the debug log.
 func (o *Orphans) List() {
 	for file := range o.orphans.all {
 		if len(o.rep.Files) < result.MaxPaths {
@@ -164,9 +166,9 @@ func (o *Orphans) List() {
 	}
 }
 
-// openForDelete makes tbl the table of the plan, and opens its storage. It returns ErrSkipped if the table's properties
-// or the catalog forbid deletes, if the minimum age is unsafely low, or if compactor may not delete files in the
-// table's location.
+// openForDelete checks that orphans of tbl may be deleted, and sets o.tbl and o.storage. It returns ErrSkipped if the
+// table's properties or the catalog forbid deletes, if the minimum age is unsafely low, or if compactor may not delete
+// files in the table's location.
 func (o *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	if err := ownership.MayDelete(tbl.Properties()); err != nil {
 		return err
@@ -188,9 +190,9 @@ func (o *Orphans) openForDelete(ctx context.Context, tbl *table.Table) error {
 	return checkLocation(ctx, o.owner, files, tbl)
 }
 
-// Find lists the directories of tbl, and fills the plan with the orphans that it finds there. It only reads, and needs
-// no claim. The error wraps ErrBroken if live files are missing, and ErrSkipped if another safety check failed. After
-// an error, nothing may be deleted.
+// Find lists the directories of tbl, and remembers the orphans that it finds there, for DeleteBatch to delete. It only
+// reads, and needs no claim. The error wraps ErrBroken if a branch or tag lacks a live file, and ErrSkipped if another
+// safety check failed. After an error, nothing may be deleted.
 func (o *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	if err := o.openForDelete(ctx, tbl); err != nil {
 		return err
@@ -198,8 +200,8 @@ func (o *Orphans) Find(ctx context.Context, tbl *table.Table) error {
 	return o.search(ctx, tbl)
 }
 
-// search does the work of Find and Measure: it lists the table's directories, fills the plan and runs the safety
-// checks. The caller must have opened o.storage.
+// search does the work of Find and Measure: it lists the table's directories, selects the orphans to delete, and runs
+// the safety checks. The caller must have opened o.storage.
 func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 	// List the files, and stop if a live file is missing. Its path in the manifest may be corrupt, and the real file
 	// would then look like an orphan.
@@ -300,8 +302,8 @@ func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 	return l, l.list(ctx, o.storage)
 }
 
-// checkPlan runs the last safety checks before orphans are deleted. They cost requests, so they run only if the plan
-// has files. It returns an error if another table may use the files, if a live file is missing, if too many files look
+// checkPlan runs the last safety checks before orphans are deleted. They cost requests, so they run only if there are
+// orphans. It returns an error if another table may use the files, if a live file is missing, if too many files look
 // like orphans, or if a branch or tag was lost. predecessors are the earlier tables in this location.
 //
 // Unless EmptyTrash is set, it also raises the grace period to the longest one that an unfinished expiration has
@@ -383,9 +385,9 @@ func (o *Orphans) checkOrphanRatio(l *listing) error {
 	return nil
 }
 
-// keepUnfinishedCleanup takes all Avro files out of the plan while an expiration has not finished deleting its files.
-// It does so only if the table may have files outside the listed directories. Only the expired manifest lists and
-// manifests lead to such files, which would otherwise stay forever.
+// keepUnfinishedCleanup excludes all Avro files from orphan removal while an expiration has not finished deleting its
+// files. It does so only if the table may have files outside its location. Orphan removal may not find such files. The
+// expiration finds them through its manifest lists and manifests, which are Avro files and now look like orphans.
 func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
 	if o.orphans.count == 0 || len(o.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
 		return nil
@@ -404,8 +406,8 @@ func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
 	return nil
 }
 
-// keepUncommitted takes out of the plan the files that a stopped Flink or Kafka Connect job has written, and will commit
-// when it is restored. Deleting them would leave the table with missing files.
+// keepUncommitted excludes from orphan removal the files that a stopped Flink or Kafka Connect job has written, and may
+// commit when it is restored. Deleting them would leave the table with missing files.
 func (o *Orphans) keepUncommitted(ctx context.Context, l *listing) error {
 	if o.orphans.count == 0 {
 		return nil

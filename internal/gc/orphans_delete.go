@@ -17,9 +17,9 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Recheck reads what was committed since the plan was made, so that DeleteBatch keeps the files that are referenced
-// now. Call it after each acquisition of the claim, with tbl loaded under that claim. Writers that use the claim cannot
-// commit until it is released, and their earlier commits are visible in tbl.
+// Recheck reads what was committed since Find, so that DeleteBatch keeps the files that are referenced now. Call it
+// after each acquisition of the claim, with tbl loaded under that claim. Writers that use the claim cannot commit until
+// it is released, and their earlier commits are visible in tbl.
 //
 // After an error, nothing more may be deleted, because the references can be incomplete. Every later call returns the
 // same error.
@@ -30,8 +30,8 @@ func (o *Orphans) Recheck(ctx context.Context, tbl *table.Table) error {
 	return o.recheckErr
 }
 
-// recheck does the work of Recheck. It adds the references of tbl, and fails if deleting has become unsafe since the
-// plan was made.
+// recheck does the work of Recheck. It adds the files that tbl references to o.refs, and fails if deleting has become
+// unsafe since Find.
 func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	// The table's properties and location may have changed since planning.
 	if err := o.openForDelete(ctx, tbl); err != nil {
@@ -55,8 +55,8 @@ func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 	return o.history.checkLostRefs(ctx, tbl, o.storage, o.opts.AcceptLostRefs)
 }
 
-// isReferenced reports whether a commit since the plan was made references a planned file, under any spelling of its
-// path. It knows the commits up to the latest Recheck.
+// isReferenced reports whether file, which Find took for an orphan, has since been added to the table under any
+// spelling of its path. It knows the commits up to the latest Recheck.
 func (o *Orphans) isReferenced(file result.OrphanFile) bool {
 	p := tablepath.Parse(file.Path)
 	_, referenced := o.refs.files[p.Hash()]
@@ -65,13 +65,14 @@ func (o *Orphans) isReferenced(file result.OrphanFile) bool {
 }
 
 // DeleteBatch deletes the next batch of up to 1,000 orphans, except those that the latest Recheck has found to be
-// referenced. The caller must hold the claim under which it called Recheck until deadline. DeleteBatch returns the
-// deletes that failed or reached the deadline, which are not attempted again. It also returns an error if the whole
-// batch failed and more orphans remain. A call may delete nothing, so repeat it while IsReady is true and the budget
-// lasts.
+// referenced. The caller must have held the claim since that Recheck, and must keep it until deadline. A call may
+// delete nothing, so repeat it while IsReady is true and the delete budget lasts.
 //
-// If ctx ends, the rest of the batch stays in the plan and the error wraps the cause. The next batch is then half as
-// large, so that a slow object store can finish it.
+// It returns the deletes that failed or reached the deadline, which are not attempted again. It also returns an error
+// if the whole batch failed and more orphans remain.
+//
+// If ctx ends, the rest of the batch stays queued, and the error wraps the cause. The next batch is then half as large,
+// so that a slow object store can finish it.
 func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.DeleteFailure, error) {
 	// Fill the batch, and drop the files that were referenced since planning. Checking one batch at a time makes the
 	// time under the claim independent of the number of orphans.
@@ -141,11 +142,11 @@ func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 }
 
 // dropDeleted checks whether a concurrent run has already deleted files at paths, which are about to be deleted. It
-// takes such files out of the plan, and reports whether there were any. Deleting a missing file succeeds, so both runs
-// would otherwise count it.
+// drops such files from o.batch and from the counts, and reports whether it has found any. Deleting a missing file
+// succeeds, so both runs would otherwise count it.
 //
-// Runs delete in the same order, so the other paths are looked up only if the first is missing. Copies in the trash
-// stay, because they may be the only ones.
+// Runs delete in the same order, so the other paths are looked up only if the first is missing. This run's copies of
+// the dropped files stay in the trash, because they may be the only copies.
 func (o *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
 	if len(o.unanswered) > 0 {
 		return false // This run may have deleted them.
@@ -166,7 +167,7 @@ func (o *Orphans) dropDeleted(ctx context.Context, paths []string) bool {
 }
 
 // uncount subtracts a file from the number and size of the orphans that were found, because it has turned out to be
-// gone or archived.
+// gone, or to be in an archive storage class.
 func (o *Orphans) uncount(file result.OrphanFile) {
 	o.planned--
 	o.rep.Found--
@@ -174,8 +175,8 @@ func (o *Orphans) uncount(file result.OrphanFile) {
 }
 
 // AbortUploads aborts the abandoned multipart uploads in the listed directories, such as those of a killed run. An
-// upload must have the same minimum age as an orphan. A dry run only lists the uploads. An error appears in the report
-// but does not fail the step, because vended credentials rarely allow listing uploads.
+// upload counts as abandoned once it has reached the minimum age of an orphan. A dry run only lists the uploads. An
+// error appears in the report but does not fail the step, because vended credentials rarely allow listing uploads.
 func (o *Orphans) AbortUploads() {
 	for _, root := range o.rep.Roots {
 		minAge := o.opts.OlderThan

@@ -43,9 +43,9 @@ func (l *listing) absentFromRoots() map[tablepath.Hash]bool {
 	return absent
 }
 
-// absentOutsideRoots spot-checks the live files outside the listed directories, by looking up one file per directory.
-// It returns the hashes of the missing files. It returns ErrSkipped if a symbolic link leads from such a file into a
-// listed directory, where the file would look like an orphan.
+// absentOutsideRoots spot-checks the live files outside the listed directories, by looking up one file in each of up to
+// maxOutsideSamples directories. It returns the hashes of the missing files. It returns ErrSkipped if a symbolic link
+// leads from such a file into a listed directory, where the file would look like an orphan.
 func (l *listing) absentOutsideRoots(ctx context.Context, files *store.FS) (map[tablepath.Hash]bool, error) {
 	var mu sync.Mutex
 	absent := map[tablepath.Hash]bool{}
@@ -118,9 +118,9 @@ type lostFiles struct {
 	unlisted string // a file that exists after all, or ""
 }
 
-// findLost finds out which of the files in absent the snapshots need. It removes these files from absent, so that a
-// later call does not count them again. It looks up at most maxConfirmedFiles of them, to confirm that they are
-// missing.
+// findLost finds out which of the files in absent the snapshots need. absent has the path hashes of live files that a
+// listing or a lookup did not find. findLost drops the needed files from that map, so that a later call does not count
+// them again. It looks up at most maxConfirmedFiles of them, to confirm that they are missing.
 func (o *Orphans) findLost(ctx context.Context, snapshots []table.Snapshot, absent map[tablepath.Hash]bool) (lost lostFiles, _ error) {
 	var mu sync.Mutex
 	var sample []string

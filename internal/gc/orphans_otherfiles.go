@@ -18,9 +18,10 @@ func hasIcebergExtension(file string) bool {
 	return slices.Contains([]string{".parquet", ".avro", ".orc", ".puffin", ".stats"}, strings.ToLower(path.Ext(file)))
 }
 
-// icebergFiles returns a function that reports whether an Iceberg writer could have created a file. That is true of a
-// metadata file, and of a file with an Iceberg extension under tbl's data or metadata directory, one of its write
-// paths, or one of locations.
+// icebergFiles returns a function that reports whether a file looks like the output of an Iceberg writer. That is true
+// of any metadata file. Another file needs an extension such as .parquet or .avro, and must be under tbl's data or
+// metadata directory, under one of locations, or under a write path such as write.data.path. A write path that contains
+// tbl's whole location does not count.
 func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	location := strings.TrimRight(tbl.Location(), "/")
 	coversLocation := func(dir string) bool { return tablepath.ContainsAnyDir(dir, []string{location}) }
@@ -31,8 +32,8 @@ func icebergFiles(tbl *table.Table, locations []string) func(file string) bool {
 	}
 }
 
-// keepOtherFiles takes out of the plan the files that no Iceberg writer would create, such as a stream's checkpoints,
-// and counts them in the report. It does nothing if IncludeOtherFiles is set.
+// keepOtherFiles excludes from orphan removal the files that no Iceberg writer would create, such as a stream's
+// checkpoints, and counts them in the report. It does nothing if IncludeOtherFiles is set.
 func (o *Orphans) keepOtherFiles(tbl *table.Table) {
 	if o.opts.IncludeOtherFiles {
 		return

@@ -25,7 +25,8 @@ import (
 
 // excludeOtherTables returns the directories within the listing that belong to other tables, so that the caller keeps
 // their files. It also reports each directory as skipped. nested maps the directories of other Iceberg tables to a
-// metadata file of each. The listing itself has found the tables of other formats, such as Delta Lake.
+// metadata file of each. The result also has the tables of other formats, such as Delta Lake, that the listing has
+// found.
 func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metadatafile.Header) (trees []string) {
 	exclude := func(dir, reason string) {
 		trees = append(trees, dir)
@@ -45,12 +46,13 @@ func (l *listing) excludeOtherTables(tbl *table.Table, nested map[string]*metada
 }
 
 // planPredecessors decides what happens to the files of predecessors, the dropped or renamed tables that had this
-// location earlier. This table does not reference their data files and manifests, so the plan already has them.
+// location earlier. This table does not reference their data files and manifests, so they are already queued as
+// orphans.
 //
 // A predecessor counts as dropped if the operator has declared it so. With TrashDroppedTables, it also counts as
-// dropped if its newest metadata file has the minimum age, and a complete search of the catalog does not find it. The
-// metadata files of a dropped table are added to the plan. The files of any other predecessor are taken out of the
-// plan, and their size is reported.
+// dropped if its newest metadata file has reached the minimum age of an orphan, and a complete search of the catalog
+// does not find it. The metadata files of a dropped table are queued as orphans too. The files that any other
+// predecessor still references are kept, and their size is reported.
 func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
 	// Only a fresh search of the whole catalog shows that a table was dropped and not renamed. That search loads every
 	// table, so the cheaper searches come first: they may already show that the files must stay.
@@ -126,8 +128,8 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 	return nil
 }
 
-// addMetadataFiles adds metadata files to the plan, which the caller knows to be dead. It omits the files that are too
-// young, hidden, or outside the listed directories.
+// addMetadataFiles queues metadata files for deletion as orphans. The caller must know that nothing uses them. It omits
+// the files that are too young, hidden, or outside the listed directories.
 func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 	for _, file := range files {
 		if l.isOld(file) && tablepath.IsUnderAny(file.Path, l.roots) && !l.isHidden(path.Base(file.Path)) {
@@ -137,10 +139,10 @@ func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 	}
 }
 
-// planVersions examines the table's metadata files that were listed but are not in its metadata log. It returns
-// ErrSkipped if they show that another catalog entry controls the table. If one of them may be the current version of
-// another entry, the files that it references are taken out of the plan. Otherwise, the old versions and failed commits
-// are added to the plan. otherTrees are the directories of other tables, which it ignores.
+// planVersions decides what happens to the table's metadata files that were listed but are not in its metadata log. It
+// returns ErrSkipped if they show that another catalog entry controls the table. If one of them may be the current
+// version of another entry, the files that it references are kept. Otherwise, the metadata files of old versions and
+// failed commits are queued as orphans. otherTrees are the directories of other tables, which it ignores.
 func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
 	var versions []store.Object
 	for dir, inDir := range l.metadata {
@@ -188,9 +190,9 @@ func (o *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.P
 	return neighbors, nil
 }
 
-// keepImported takes out of the plan the files that another table has imported from this table, and that a repair has
-// restored from this table's trash. This table does not reference them, so they would otherwise be removed again. The
-// record _compactor/imported.json lists them.
+// keepImported excludes from orphan removal the files that another table has imported from this table, and that a
+// repair has restored from this table's trash. This table does not reference them, so they would otherwise be removed
+// again. The record _compactor/imported.json lists them.
 func (o *Orphans) keepImported(ctx context.Context) error {
 	if o.orphans.count == 0 {
 		return nil

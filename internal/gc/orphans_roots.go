@@ -13,8 +13,9 @@ import (
 )
 
 // orphanRoots returns the directories that orphan removal lists: the table's location first, and then the directories
-// in extra that are not already covered. unlisted are the table's write paths outside those directories. It returns
-// ErrSkipped if a directory in extra is a whole store, or a parent of the table's location.
+// in extra that are not already covered. unlisted are the table's write paths, such as write.data.path, outside those
+// directories. It returns ErrSkipped if the table has no location, or if a directory in extra is a whole store, or a
+// parent of the table's location or of an earlier directory in extra.
 func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, err error) {
 	location := strings.TrimRight(tbl.Location(), "/")
 	if location == "" {
@@ -47,8 +48,8 @@ func orphanRoots(tbl *table.Table, extra []string) (roots, unlisted []string, er
 
 // checkExtraLocations returns ErrSkipped if one of the directories in extra, which the operator wants searched for
 // orphans, is unrelated to tbl. All of its files would look like orphans. A directory is accepted if it is under the
-// table's location or under a write path. It is also accepted if it contains files of the table, and is not a parent of
-// a write path.
+// table's location or under a write path such as write.data.path. It is also accepted if it contains files of the
+// table, and is not a parent of a write path.
 func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error {
 	declared := tablepath.WritePaths(tbl.Properties())
 	for _, e := range extra {
@@ -63,8 +64,8 @@ func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error
 }
 
 // unlistedDirs returns, for the report, the directories in which the table may have files that orphan removal does not
-// list. declared are the write paths that are not listed. For each object store, it adds the common directory of the
-// referenced files outside the listed directories.
+// list. The result starts with declared, the write paths such as write.data.path that are not listed. For each object
+// store, it also has the common directory of the referenced files outside the listed directories.
 func (r *references) unlistedDirs(declared []string) []string {
 	out := slices.Clone(declared)
 	for _, store := range slices.Sorted(maps.Keys(r.outside)) {

@@ -13,23 +13,24 @@ import (
 	"compactor/internal/trash"
 )
 
-// IsReady reports whether DeleteBatch has files to delete now. If the trash is used, that requires files that CopyToTrash has
-// already copied.
+// IsReady reports whether DeleteBatch has files to delete now. If the trash is used, that requires files that
+// CopyToTrash has already copied.
 func (o *Orphans) IsReady() bool {
 	return len(o.batch) > 0 || (o.opts.GracePeriod == 0 && o.orphans.count > 0)
 }
 
-// NeedsCopy reports whether CopyToTrash must copy more orphans to the trash before DeleteBatch can continue. It is false
-// if no orphans remain, or if the delete budget is exhausted.
+// NeedsCopy reports whether CopyToTrash must copy more orphans to the trash before DeleteBatch can continue. It is
+// false if no orphans remain, or if the delete budget is exhausted.
 func (o *Orphans) NeedsCopy() bool {
 	return !o.IsReady() && o.Remaining() > 0 && !o.opts.Budget.IsExhausted()
 }
 
-// CopyToTrash copies the next chunk of orphans to the trash, so that DeleteBatch can delete them. It needs no claim, so the
-// time that writers wait does not depend on the size of the files.
+// CopyToTrash copies the next chunk of orphans to the trash, so that DeleteBatch can delete them. It needs no claim, so
+// the time that writers wait does not depend on the size of the files.
 //
-// It returns the files that could not be copied, and also an error if the whole chunk failed. Those files stay in place
-// even if the store is full, because only their age suggests that they are dead.
+// It returns the files that could not be copied, and also an error if the whole chunk failed. Those files are not
+// deleted, not even on a full store: an orphan may belong to a slow write that is not yet committed, so it must remain
+// restorable.
 func (o *Orphans) CopyToTrash(ctx context.Context) (failures []store.DeleteFailure, _ error) {
 	// Select a chunk. Copy no more files than the budget allows to be deleted.
 	for o.orphans.count > 0 && len(o.unstaged) < trash.MaxChunkFiles {
@@ -80,8 +81,8 @@ func (o *Orphans) stagingError(cause error) error {
 		fmt.Errorf("move orphans of %s: %w; to delete them at once, set orphans.grace_period to 0", tablename.Of(o.tbl), cause))
 }
 
-// Close completes the report after the last DeleteBatch. It also removes from the trash the copies of files that stay
-// in place, because no request to delete them was sent.
+// Close completes the report after the last DeleteBatch. It also deletes needless copies from the trash: those of files
+// that CopyToTrash has copied, but for which no delete was ever sent.
 func (o *Orphans) Close(ctx context.Context) {
 	o.rep.Left = o.Remaining()
 	if o.trash.Run() == "" {
@@ -105,7 +106,7 @@ func (o *Orphans) Close(ctx context.Context) {
 	o.trash.Withdraw(ctx, unused)
 }
 
-// spare reports whether a planned file must be kept, because a commit has referenced it since the plan was made. It
+// spare reports whether file, which Find took for an orphan, must be kept because a later commit references it. It
 // remembers such a file, so that Close removes its copy from the trash.
 func (o *Orphans) spare(file result.OrphanFile) bool {
 	if !o.isReferenced(file) {

@@ -48,9 +48,9 @@ func (p protectedFiles) addSnapshots(ctx context.Context, reader manifest.Reader
 	})
 }
 
-// filesOfVersions returns all files that the given metadata versions reference, so that the caller can keep them for
-// another catalog entry or table. It skips the snapshots in retained, whose files the caller keeps anyway. It tolerates
-// manifests that were already deleted.
+// filesOfVersions returns the statistics files, manifest lists, manifests and live files that the given metadata
+// versions reference, so that the caller can keep them for another catalog entry or table. It skips the snapshots in
+// retained, whose files the caller keeps anyway. It tolerates manifests that were already deleted.
 func filesOfVersions(ctx context.Context, files *store.FS, versions []*metadatafile.Outline, retained []table.Snapshot) (protectedFiles, error) {
 	protected := protectedFiles{}
 	skipped := slices.Clone(retained)

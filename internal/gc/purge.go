@@ -26,15 +26,18 @@ type PurgeOptions struct {
 
 	All    bool // also purge the files whose grace period has not ended
 	DryRun bool
-	// MetadataOnly makes a dry run count the due files without checking whether a table needs them.
+	// MetadataOnly makes a dry run count the files whose grace period has ended, without checking whether a table needs
+	// them.
 	MetadataOnly bool
 }
 
 // PurgeTrash permanently deletes the files in tbl's trash whose grace period has ended. It needs no claim. It does
-// nothing if the table or the catalog forbids deletes.
+// nothing if the table or the catalog forbids deletes, or if tbl's location is not known to belong to it.
 //
 // Before it deletes anything, it checks again whether someone else uses the table's files. Evidence of another user
-// stops it. A mere doubt does not, because one unreadable table in the catalog would otherwise fill every trash.
+// stops it. A table that the catalog fails to load does not, because that one table would otherwise fill every trash.
+// The exception is a table that an earlier purge has found under a second name: its trash is kept until a search of the
+// catalog leaves no doubt.
 //
 // The trash may have the only copy of a needed file. PurgeTrash therefore purges nothing while a branch or tag lacks a
 // file. It also keeps the copy of a missing file that an older snapshot, or another table in the location, references.
@@ -64,7 +67,7 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 }
 
 // trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table, and
-// the other tables that write to its location. It reads them only once a file is due to be purged.
+// the other tables that write to its location. It does not read their manifests until a file is about to be purged.
 type trashUsers struct {
 	owner  *ownership.Checker
 	hold   records.Record // exists if a run has seen the table registered under a second name

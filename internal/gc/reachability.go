@@ -15,12 +15,12 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// reachability holds the manifests of the expired and of the retained snapshots, from which a sweep computes the files
+// reachability holds the manifests of the expired and of the retained snapshots, from which Cleanup computes the files
 // that only expired snapshots reference.
 //
-// Manifest lists and manifests are immutable. The sweep after the commit therefore reuses what the prediction before
-// the commit has read, and reads only the snapshots that are new. Nothing is ever removed from the retained manifests,
-// so the reuse can keep more files, but never fewer.
+// Manifest lists and manifests are immutable. Cleanup.Sweep, after the commit, therefore reuses what Cleanup.Predict
+// has read before the commit, and reads only the snapshots that are new. Nothing is ever removed from the retained
+// manifests, so the reuse can keep more files, but never fewer.
 type reachability struct {
 	expiredSnapshots, retainedSnapshots history.Set
 	expiredManifests, retainedManifests []iceberg.ManifestFile
@@ -30,9 +30,9 @@ type reachability struct {
 	content    *contentCandidates // of all expiredManifests; nil if they need several passes
 }
 
-// readManifestLists reads the manifest lists of the sweep's snapshots. It returns the manifests of the retained
-// snapshots, and the manifests that only expired snapshots have. earlier is the result of a previous call, or nil. If
-// earlier covers the same expired snapshots, it is updated and returned, and only the new lists are read.
+// readManifestLists reads the manifest lists of the expired and the retained snapshots. It returns the manifests of the
+// retained snapshots, and the manifests that only expired snapshots have. earlier is the result of a previous call, or
+// nil. If earlier covers the same expired snapshots, it is updated and returned, and only the new lists are read.
 func (s *sweep) readManifestLists(ctx context.Context, earlier *reachability) (*reachability, error) {
 	r := earlier
 	expired := history.NewSet(s.expired)
@@ -93,7 +93,8 @@ type contentCandidates struct {
 }
 
 // candidateKey returns an 8-byte hash of a file's location, for large sets of files. Equivalent spellings, such as
-// s3:// and s3a://, have the same key. A collision can only cause a file to be kept.
+// s3:// and s3a://, have the same key. If two files have the same key, an unneeded file may be kept, but no needed file
+// is deleted.
 func candidateKey(path string) uint64 { return tablepath.Parse(path).Hash().Lo }
 
 // addExpired adds the live files of the expired manifests to c, as unreachable. It skips manifests that are missing.

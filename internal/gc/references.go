@@ -31,10 +31,10 @@ type references struct {
 	files          map[tablepath.Hash]reference
 	stores         []string                  // The distinct object stores of the files, such as s3://bucket.
 	visited        map[tablepath.Hash]bool   // Metadata files, manifest lists and manifests that were already read.
-	perRoot        map[tablepath.Path]int    // Number of files under each root.
+	perRoot        map[tablepath.Path]int    // Number of files under each of roots.
 	outside        map[string]string         // Common directory of the files outside the roots, by object store.
 	outsideSamples map[tablepath.Hash]string // One live file per directory outside the roots.
-	added          map[uint64]struct{}       // If non-nil, collects the loose hashes of newly added files.
+	added          map[uint64]struct{}       // If non-nil, collects the tablepath.LooseHash of each new file.
 }
 
 // reference describes one file that a table references. It has what is needed to compare the file with a listing, but
@@ -93,7 +93,8 @@ func ReadStable(ctx context.Context, reload func(context.Context) (*table.Table,
 	}
 }
 
-// maxOutsideSamples limits how many directories outside the roots are checked for missing files.
+// maxOutsideSamples limits a spot check of orphan removal. Of the table's live files outside the directories that it
+// lists, it looks up one per directory, in at most this many directories, to see whether the file exists.
 const maxOutsideSamples = 1000
 
 // load adds the files that tbl references. After an error, the set is incomplete and must not be
@@ -143,11 +144,11 @@ func (r *references) load(ctx context.Context, tbl *table.Table) error {
 }
 
 // visitFiles calls add, concurrently, for each manifest list, manifest, data file and delete file that the snapshots
-// reference. It skips the manifest lists and manifests for which isNew returns false. live tells add that the file must
-// exist. It is false only for the data file that a delete file refers to, which may be gone.
+// reference. It skips the manifest lists and manifests for which isNew returns false. The argument live of add is true
+// if the file must exist. It is false only for the data file that a delete file refers to, which may be gone.
 //
 // Expiration has a walk of its own (see reachability). It needs the difference between two sets of snapshots, and keeps
-// only the smaller set in memory.
+// only the files of the expired snapshots in memory.
 func visitFiles(ctx context.Context, reader manifest.Reader, snapshots []table.Snapshot, isNew func(path string) bool, add func(path string, live bool)) error {
 	var lists []table.Snapshot
 	for _, s := range snapshots {
@@ -274,12 +275,13 @@ func (r *references) markListed(h tablepath.Hash) bool {
 	return referenced
 }
 
-// missing compares the references with a finished listing. aliases are the loose hashes (tablepath.LooseHash) of the
-// listed objects that resemble a referenced file, but are spelled differently.
+// missing finds the referenced files that a finished listing contained only under another spelling of their path, such
+// as with other URL escapes or in another object store. aliases has the tablepath.LooseHash of each listed object that
+// resembles a referenced file in this way.
 //
-// The map has the referenced files that were listed only under such another spelling. It maps the loose hash of each to
-// the object store that the table's metadata names. live is the number of live files that the listing should contain,
-// and found is how many of them it did contain.
+// The returned map has the tablepath.LooseHash of each such file, with the object store that the table's metadata names
+// for it. live is the number of live files that the listing should contain, and found is how many of them it did
+// contain under their exact path.
 func (r *references) missing(aliases map[uint64]struct{}) (missing map[uint64]string, live, found int) {
 	missing = map[uint64]string{}
 	for _, ref := range r.files {

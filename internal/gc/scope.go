@@ -22,7 +22,8 @@ import (
 // The store enforces where a table may delete files (store.FS.WithScope). This file tells the operator how to
 // permit more.
 
-// maxAdvisedDirs is the most directories of imported files that one message advises the operator to permit deletes in.
+// maxAdvisedDirs is the most directories that one message names when it tells the operator how to permit deleting
+// expired files that the table has imported from elsewhere.
 const maxAdvisedDirs = 10
 
 // checkLocation returns ErrSkipped, with advice, if compactor may not delete files in tbl's own location. That happens
@@ -77,8 +78,8 @@ type OutsideAdvice struct {
 }
 
 // newOutsideAdvice returns the advice for files, which are expired files that were kept because they are outside tbl's
-// directories. If the table's own writers have created some of them, the advice covers only those, so that following it
-// deletes no imported file. files must not be empty, and is modified.
+// directories. If the table's own writers have created some of them, the advice covers only the write paths of those
+// files, and not the directories from which files were imported. files must not be empty, and is modified.
 func newOutsideAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, files []string) OutsideAdvice {
 	slices.Sort(files)
 	files = slices.Compact(files)
@@ -107,7 +108,8 @@ func newOutsideAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.
 	return OutsideAdvice{Text: fmt.Sprintf("kept %s %s; %s", textfmt.Count(len(files), "expired file"), where, locationsAdvice(ctx, owner, tbl, dirs))}
 }
 
-// hashedDirs matches the directories that write.object-storage.enabled creates since Iceberg 1.7.
+// hashedDirs matches the directories, such as /0101/0110/1001/10110010/, that Iceberg 1.7 and later derive from a hash
+// if write.object-storage.enabled is set.
 var hashedDirs = regexp.MustCompile(`/([01]{4}/){3}[01]{8}[/-]`)
 
 // writePathOf returns the write path of tbl, such as its write.data.path, in which the table's own writers seem to have

@@ -31,26 +31,28 @@ import (
 // maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
 const maxFailuresShown = 20
 
-// statChunkSize is how many files a sweep with a delete budget checks for existence at a time. It stops checking once
-// it has found more files than the budget allows.
+// statChunkSize is how many files an expiration with a delete budget checks for existence at a time, so that it spends
+// no budget on files that are already gone. It stops checking once it has found more files than the budget allows.
 const statChunkSize = 512
 
-// maxLookups is the most files whose size and existence a sweep looks up only to make its report exact.
+// maxLookups is the most files whose size and existence an expiration looks up only to make its report exact. The limit
+// does not apply while files are moved to the trash.
 const maxLookups = 10_000
 
-// defaultSweepBatch is the default of CleanupOptions.Batch: how many live entries of expired manifests a sweep holds in
-// memory at a time. One million entries take about 100 MiB.
+// defaultSweepBatch is the default of CleanupOptions.Batch: how many live entries of expired manifests an expiration
+// holds in memory at a time. One million entries take about 100 MiB.
 const defaultSweepBatch = 1_000_000
 
 // sweep is the plan to delete the files that are reachable only from expired snapshots.
 //
-// A file is deleted if and only if all of the following hold. "The table" is the table as loaded
-// after the commit, according to both the catalog's response and the metadata file.
+// A file is deleted only if all of the following hold. "The table" is the table as loaded after the commit, according
+// to both the catalog's response and the metadata file.
 //
 //   - An expired snapshot references the file as its manifest list, a manifest, a live manifest
 //     entry or a statistics file, or an earlier sweep has found that (pendingDelete.Outside).
-//   - No snapshot that the expiration retained, and that someone else has since expired, references it.
-//   - The file is in the table's scope (store.FS.WithScope).
+//   - No snapshot in pendingDelete.Boundary references it. The expiration retained those snapshots, but someone else
+//     may have expired them since.
+//   - The file is where compactor may delete (store.FS.WithScope), and not in the _compactor directory.
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
 //   - No table of the catalog that writes to the same location references it.
 //   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
@@ -59,9 +61,9 @@ const defaultSweepBatch = 1_000_000
 //
 // Later snapshots inherit from a retained snapshot, so they cannot make such a file reachable again.
 //
-// Files are deleted in stages: data and delete files, their manifests, statistics files, and manifest
-// lists. A stage starts only if the
-// previous stage is complete, so a later run can still find every remaining file.
+// Files are deleted in stages: data and delete files, their manifests, statistics files, and manifest lists. A manifest
+// or manifest list is deleted only after the deletes of the files that it leads to have succeeded, so a later run can
+// still find every remaining file.
 type sweep struct {
 	opts    CleanupOptions
 	log     zerolog.Logger
@@ -86,11 +88,11 @@ type sweep struct {
 	isResumed         bool     // an earlier run may have deleted some of the files
 	lookups           int      // how many more files measure may look up
 	hasKeptUnresolved bool     // a dead file was kept because it is in protected
-	outside           []string // the first dead files outside the directories that permit deletes
+	outside           []string // dead files where compactor may not delete; limited by maxOutsideFiles
 }
 
-// stage is a kind of file that a sweep deletes. The constants are in the order of deletion: a file is deleted before
-// the file that references it, so that an interrupted sweep can still find it.
+// stage is a kind of file that is deleted after an expiration. The constants are in the order of deletion: a file is
+// deleted before the file that references it, so that the next run can still find it after an interruption.
 type stage int
 
 const (
@@ -100,8 +102,8 @@ const (
 	stageManifestLists
 )
 
-// batch holds unreachable files of one kind, which a sweep deletes together. A sweep works in batches because all of
-// its files may not fit in memory at once.
+// batch holds files of one kind, such as manifests, that only expired snapshots reference and that are deleted
+// together. An expiration deletes in batches because the list of all its files may not fit in memory.
 type batch struct {
 	stage stage
 	paths []string
@@ -179,16 +181,17 @@ func (s *sweep) confirmTrash(ctx context.Context) error {
 // giveUpTrash makes the rest of the sweep delete files at once, because space must be freed even without a trash. cause
 // says why the trash cannot be used, and appears in a note for the operator.
 func (s *sweep) giveUpTrash(cause error) {
-	if store.IsFull(cause) && s.gracePeriod > 0 { // Unlike the other causes, it is new to the operator, so even a quiet run says so.
+	// Unlike the other causes, a full store is new to the operator, so even a quiet run says so.
+	if store.IsFull(cause) && s.gracePeriod > 0 {
 		s.log.Error().Msg("the object store is full; deleting expired files without the trash")
 	}
 	s.gracePeriod = 0
 	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(cause))
 }
 
-// execute deletes the unreachable files, or moves them to the trash if there is a grace period. It adds the counts to
-// files. isComplete is false if a failure, the delete budget or the deadline has left files for a later run. If the
-// catalog forbids deletes, execute only counts the files.
+// execute deletes the files that only the expired snapshots reference, or moves them to the trash if there is a grace
+// period. It adds the counts to files. isComplete is false if a failure, the delete budget or the deadline has left
+// files for a later run. If the catalog forbids deletes, execute only counts the files.
 func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplete bool, _ error) {
 	if s.opts.isForbidden(s.storage) {
 		err := s.list(ctx, files)
@@ -259,9 +262,10 @@ func (s *sweep) list(ctx context.Context, files *result.FileSweep) error {
 	})
 }
 
-// forEachBatch calls visit with each batch of unreachable files, in the order of deletion, after dropping the files
-// that must be kept. Before each call, it counts the batch in files as planned and not yet deleted. It also lists in
-// files up to maxOutside paths that are kept because they are outside the table's directories.
+// forEachBatch calls visit with each batch of the files that only the expired snapshots reference, in the order of
+// deletion. The batches omit the files that must be kept. files is the report: before each call, the batch is counted
+// there as planned and not yet deleted. The report also gets up to maxOutside paths that are kept because they are
+// outside the table's directories.
 func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOutside int, visit func(batch)) error {
 	if s.gracePeriod > 0 && !files.Trash.IsUsed {
 		// An earlier sweep of this step may have deleted its files at once, which has made room for the trash.
@@ -289,9 +293,11 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 	return nil
 }
 
-// measure looks up the files of b in the store, so that the report is exact. It adds their sizes to b, and removes the
-// files that no longer exist. It sends requests only if an earlier run may have deleted some of the files, or if no
-// manifest has recorded their sizes, as for statistics files. It looks up no more files than s.lookups allows.
+// measure looks up the files of b in the store, to make the report more exact. It records their sizes in b, and drops
+// the paths of files that no longer exist. It looks up at most s.lookups files, and deducts them from that number.
+//
+// It sends requests only if b has no sizes, as for statistics files, or if an earlier run may have deleted some of the
+// files. It leaves the second case to limitToBudget if a real run has a delete budget.
 func (s *sweep) measure(ctx context.Context, b *batch) {
 	isCheckedLater := s.opts.Budget != nil && !s.opts.DryRun // by limitToBudget
 	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && len(b.sizes) > 0 {
@@ -314,7 +320,8 @@ func (s *sweep) measure(ctx context.Context, b *batch) {
 //
 // To limit memory, the expired manifests are examined in passes of one million live entries by default. Five manifests
 // of 400,000 entries each take three passes, of two, two and one manifests. Each pass yields its data and delete files,
-// and then its manifests. Statistics files and manifest lists follow the last pass.
+// and then its manifests. Statistics files and manifest lists follow the last pass. The files that earlier runs had to
+// keep (s.recorded) precede the first pass.
 func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	liveEntries := func(m iceberg.ManifestFile) int64 {
 		return int64(max(0, m.AddedDataFiles())) + int64(max(0, m.ExistingDataFiles()))
@@ -362,11 +369,13 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 	}
 }
 
-// filterOwned returns those of the unreachable paths that the sweep may delete. It drops a file that is outside the
-// directories that permit deletes, or in compactor's own directory. It also drops a file that another catalog entry,
-// another table, or a snapshot that someone else has expired may need.
+// filterOwned returns those of paths that may be deleted, given that the table no longer references them. It drops a
+// file that is outside the directories in which compactor may delete, or in the _compactor directory. It also drops a
+// file that another catalog entry or another table may need, or that belongs to a snapshot that someone else has
+// expired.
 //
-// It counts the files outside the permitted directories in files, and lists up to maxOutside of them there.
+// The parameter files is the report. It gets the number of files outside the permitted directories, and up to
+// maxOutside of their paths.
 func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
 		switch {
@@ -489,9 +498,9 @@ func (d *deletion) fail(err error) {
 	}
 }
 
-// dispose moves the files at paths to the trash, or deletes them if the sweep does not use the trash. It returns the
-// files that are still in place. A file that the trash cannot hold, as on a full store, is deleted at once unless the
-// operator has required the trash.
+// dispose moves the files at paths to the trash, or deletes them if the trash is not used. It returns the files that
+// are still in place. A file that the trash cannot hold, as on a full store, is deleted at once unless the operator has
+// required the trash.
 func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
 	s, rep := d.sweep, &d.files.Trash
 	if !rep.IsUsed {
@@ -565,7 +574,7 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 }
 
 // referencedMetadata returns the canonical paths of the metadata files, manifest lists and statistics files that the
-// table still references, and that the sweep must therefore keep.
+// table still references after the expiration, and that must therefore be kept.
 func (s *sweep) referencedMetadata() map[string]bool {
 	meta := s.current.Metadata()
 	referenced := map[string]bool{tablepath.Canonical(s.current.MetadataLocation()): true}

@@ -22,8 +22,8 @@ import (
 )
 
 // Measure is like Find, and also adds up how the table's storage is used, by live data, history, metadata, trash and
-// orphans. Counts returns the sums as Usage. The files of the snapshot head count as live data; head may be nil. If
-// deletes are forbidden, Measure still lists the table, and then returns that error.
+// orphans. Counts returns the sums as Usage. head is the snapshot whose files count as live data, or nil. If deletes
+// are forbidden, Measure still lists the table, and then returns that error.
 func (o *Orphans) Measure(ctx context.Context, tbl *table.Table, head *table.Snapshot) (err error) {
 	forbidden := o.openForDelete(ctx, tbl)
 	if o.storage, err = tableio.Open(ctx, tbl); err == nil {
@@ -106,9 +106,9 @@ func (u *usageTally) add(l *listing, o store.Object, isTrash bool) {
 	}
 }
 
-// countOrphans adds the orphans of any age to the storage usage: the files of the plan, and the files that are still
-// too young to be deleted. It omits the files under otherTrees, which are the directories of other tables. It also
-// omits the files that are kept for predecessors, the earlier tables in this location.
+// countOrphans adds the orphans of any age to the storage usage: the files that are queued for deletion, and the files
+// that are still too young to be deleted. It omits the files under otherTrees, which are the directories of other
+// tables. It also omits the files that are kept for predecessors, the earlier tables in this location.
 func (o *Orphans) countOrphans(l *listing, otherTrees []string, predecessors []*ownership.Predecessor) {
 	add := func(bytes int64) {
 		o.usage.OrphanFiles++

@@ -9,8 +9,8 @@ import (
 )
 
 // The older a data file is, the fewer deleted rows justify its rewrite. Deletes slow every query and take up storage
-// for as long as they stay, whereas a rewrite is paid for once. A file is therefore rewritten when its ratio of deleted rows,
-// multiplied by its age, reaches maxDeleteAge:
+// for as long as they stay, whereas a rewrite is paid for once. A file is therefore rewritten when its ratio of deleted
+// rows, multiplied by its age, reaches maxDeleteAge:
 //
 //	age of the file    5 weeks   10 weeks   20 weeks   350 days or more
 //	deleted rows       20%       10%        5%         2%
@@ -93,8 +93,8 @@ func (a *fileAges) justifyRewrite(ratio float64, files ...*snapshot.Entry) bool 
 // Undated returns the data files that might be rewritten for their deletes if their age were known. The caller should
 // add their modification times to Request.Modified and plan again.
 //
-// Each modification time costs a request to the object store. Undated therefore returns nil for a plan that skipped
-// manifests, as frequent runs do. The daily plan of the whole table finds these files.
+// Each modification time costs a request to the object store. Undated therefore returns nil for a plan that has read
+// only the recently changed manifests, as frequent runs do. The daily plan of the whole table finds these files.
 func (p *Plan) Undated() []*snapshot.Entry {
 	if p.Snapshot == nil || p.Snapshot.IsPartial() || p.Request.Options.RewriteAll {
 		return nil

@@ -42,7 +42,8 @@ func (b *backlog) reachesRatio(deleted, rows int64) bool {
 	return ratio >= b.options.DeleteRatioThreshold
 }
 
-// globalScope takes the place of a partition's key (Entry.Scope) for equality deletes that apply to all partitions.
+// globalScope is the key for equality deletes that apply to all partitions, in maps that are otherwise keyed by
+// partition (snapshot.Entry.Scope).
 const globalScope = ""
 
 // findBacklog examines the equality deletes and partition-scoped position deletes of s, and records the data files that
@@ -123,8 +124,8 @@ func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
 }
 
 // includesForAge reports whether the data file e should be rewritten under the rule that old files tolerate fewer
-// deleted rows. The rule is applied to e alone and to its partition. ratio is the fraction of e's rows that its own
-// position deletes or its deletion vector remove.
+// deleted rows. Either e meets that rule with its own deletes, or its partition does with its partition-scoped position
+// deletes. ratio is the fraction of e's rows that its own position deletes or its deletion vector remove.
 func (b *backlog) includesForAge(e *snapshot.Entry, ratio float64) bool {
 	return b.markedForAge[e] || b.hasAged(ratio, e)
 }
@@ -136,7 +137,8 @@ func (b *backlog) hasAged(ratio float64, files ...*snapshot.Entry) bool {
 }
 
 // scale returns the factor by which to multiply the rows and bytes of the loaded data files, to estimate those of their
-// whole partition, or of the table for globalScope. It is 1 unless a large table is planned in batches.
+// whole partition, or of the table for globalScope. It is 1 unless the table has too many files to be planned at once,
+// and is loaded in parts (batches).
 //
 // A batch may hold only a tenth of a partition's data files, but all deletes that apply to them. Without the factor of
 // 10, the delete ratio would seem ten times too high, and the files would be rewritten far too early.
@@ -151,9 +153,11 @@ func (b *backlog) scale(scope string, loaded []*snapshot.Entry) int64 {
 	return int64(max(1, files/len(loaded)))
 }
 
-// markPartition selects the data files of one partition for a rewrite if its partition-scoped position deletes remove
-// enough of its rows. Merging keeps the number of such delete files low, so the deleted rows would otherwise accumulate
-// forever. scale is the result of backlog.scale for the partition.
+// markPartition records in b that the data files of one partition should be rewritten, if its partition-scoped position
+// deletes remove enough of its rows. Files that are newer than all of those deletes are left out. No limit on the
+// number of delete files would cause that rewrite, because merging keeps their number low.
+//
+// scale multiplies the rows of data if only a part of the partition is loaded; see backlog.scale.
 func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale int64) {
 	if len(positionDeletes) == 0 {
 		return
@@ -188,9 +192,10 @@ func (b *backlog) markPartition(data, positionDeletes []*snapshot.Entry, scale i
 	}
 }
 
-// markOldest selects data files for a rewrite, oldest first, until the equality deletes that apply to the remaining
-// files are below the thresholds. data and deletes belong to one partition, or to the whole table for global deletes,
-// and are sorted oldest first. scale is the result of backlog.scale.
+// markOldest records in b that data files should be rewritten, oldest first, until the equality deletes that apply to
+// the remaining files are below the thresholds for deleted rows and for delete files. data and deletes belong to one
+// partition, or to the whole table for global deletes, and are sorted oldest first. scale multiplies the rows and bytes
+// of data if only a part of the files is loaded; see backlog.scale.
 //
 // The deletes must also be below the thresholds without the files that this run may rewrite for their size. Otherwise
 // the next run would compare the same deletes with less data, and would have work again.

@@ -14,8 +14,8 @@ import (
 	"compactor/internal/iceberg/sortorder"
 )
 
-// clusterTag returns the tag that the names of clustered outputs contain: "-c" and a checksum of the clustering
-// columns. It returns "" if sorting does not use a Z-order or Hilbert curve.
+// clusterTag returns the tag that compactor puts into the names of the files that it clusters: "-c" and a checksum of
+// the clustering columns. It returns "" if sorting does not use a Z-order or Hilbert curve.
 //
 // The tag lets later runs recognize files that are already clustered by these columns. Column bounds show when files
 // are poorly clustered, but not whether clustering them again would help.
@@ -32,8 +32,9 @@ func hasTag(f snapshot.File, tag string) bool {
 	return strings.Contains(path.Base(f.Entry.Path()), tag+"-")
 }
 
-// clusteredRun is a set of files in a clustered partition that is merged either as a whole or not at all. It holds the
-// files that one commit has clustered together. Any other file is a run of its own.
+// clusteredRun is a layer, or a part of one, in a partition that is clustered by Z-order or a Hilbert curve. It holds
+// the files that compactor has clustered together in one commit, or else a single file. To reduce overlap, the planner
+// merges either all of these files or none.
 type clusteredRun struct {
 	files []snapshot.File
 	bytes int64
@@ -43,13 +44,15 @@ type clusteredRun struct {
 	coverage float64
 }
 
-// layerBytes returns the size that r would have if it covered the whole key space: 4 GiB for a run of 1 GiB that covers
-// a quarter. The smaller the result, the more overlap a merge of r removes per rewritten byte.
+// layerBytes returns the size that the files of r would have if they formed a complete layer, which covers all keys of
+// the partition. Files of 1 GiB that cover a quarter of the keys give 4 GiB. The smaller the result, the more overlap a
+// merge of r removes per rewritten byte.
 func (r clusteredRun) layerBytes() float64 { return float64(r.bytes) / r.coverage }
 
 // clusteredRuns groups the files of a clustered partition by the commit that clustered them, and estimates how much of
-// the key space each such run covers. A file whose name lacks tag (see clusterTag) is a run of its own. The runs that
-// are cheapest to merge come first. files must not be empty.
+// the key space each such set covers. A file whose name lacks tag (see clusterTag) was not clustered by the current
+// columns, and is a set of its own. The sets whose merge removes the most overlap per byte come first. files must not
+// be empty.
 //
 // For example, take two clustering columns, and a file that spans a quarter of each. The file covers (1/4)² = 1/16 of
 // the key space, so 16 such files form a complete layer.
@@ -87,8 +90,8 @@ func clusteredRuns(files []snapshot.File, tag string) (runs []*clusteredRun) {
 }
 
 // relativeWidths returns how wide each file's range is in one clustering column, from 0 to 1. column is an index into
-// Entry.Ranges. A file's width is the fraction of all files whose midpoint lies within its bounds, or 0 if sorting
-// cannot narrow the file.
+// Entry.Ranges. A file's width is the fraction of all files whose midpoint lies within its bounds. It is 0 if sorting
+// cannot narrow the file's range, for example because it is a single value.
 //
 // Midpoints are computed from the ranks of the bounds, so neither the type nor the distribution of the values matters.
 func relativeWidths(files []snapshot.File, column int) []float64 {
@@ -117,12 +120,12 @@ func relativeWidths(files []snapshot.File, column int) []float64 {
 	return widths
 }
 
-// selectClusteredRuns returns the files among others to merge, so that at most MaxOverlap layers remain in a clustered
-// partition. selectedBytes is the size of the partition's files that are rewritten in any case, and others are its
-// remaining files. It returns nil if no merge is necessary or possible.
+// selectClusteredRuns returns the files among others to merge in order to bring a clustered partition down to
+// Options.MaxOverlap layers, as far as they fit into one group. selectedBytes is the size of the partition's files that
+// are rewritten in any case, and others are its remaining files. It returns nil if no merge is necessary or possible.
 //
-// Files that were clustered together form a run, and are merged all or none. A run that is larger than half of the size
-// limit of a group is never merged.
+// Files that were clustered together (a clusteredRun) are merged all or none. They are never merged if they take more
+// than half of the size limit of a group.
 func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snapshot.File) (picked []snapshot.File) {
 	limit := s.options.overlapBytes()
 	maxLayers := float64(s.options.MaxOverlap)
@@ -144,7 +147,7 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		return nil
 	}
 
-	// The outputs will be one layer. Count the cheapest runs that must be merged to make room for that layer.
+	// The outputs will be one layer. Count the cheapest sets of files that must be merged to make room for that layer.
 	required := 0
 	var needed int64
 	for ; required < len(runs) && layers+1 > maxLayers; required++ {
@@ -152,7 +155,7 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		needed += runs[required].bytes
 	}
 
-	// Pick the required runs, as far as they fit into a group. Further runs join them within the budget for merging
+	// Pick the required sets, as far as they fit into a group. Further sets join them within the budget for merging
 	// early, unless they are already clustered much more finely than the outputs will be.
 	sum := selectedBytes
 	n := 0
@@ -169,7 +172,7 @@ func (s *overlapSelector) selectClusteredRuns(selectedBytes int64, others []snap
 		picked = append(picked, run.files...)
 	}
 
-	// A single run has nothing to be merged with.
+	// A single set has nothing to be merged with.
 	if n+boolToInt(selectedBytes > 0) < 2 {
 		return nil
 	}

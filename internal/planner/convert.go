@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// maxConversionFiles limits the data files that one commit converts. That bounds the manifest entries that are
-	// written under the claim.
+	// maxConversionFiles limits the number of data files whose equality deletes one commit converts. That bounds the
+	// manifest entries that are written under the claim.
 	maxConversionFiles = 10_000
-	// maxConversionRows limits the total rows of the data files that one commit converts.
+	// maxConversionRows limits the total rows of the data files whose equality deletes one commit converts.
 	maxConversionRows = 1 << 30
-	// conversionRowBytes limits a conversion to one data row for every 8 bytes of Options.Memory. A row needs four
-	// bits, so the rows take at most a sixteenth of the memory.
+	// conversionRowBytes limits one commit of a conversion to one data row for every 8 bytes of Options.Memory. The
+	// conversion keeps four bits in memory for each row, which then take at most a sixteenth of the memory.
 	conversionRowBytes = 8
 )
 
@@ -118,8 +118,9 @@ func NewConversion(tbl *table.Table, p *Plan, c *snapshot.Coverage, rewritten []
 }
 
 // findDueDeletes decides which equality deletes are converted in this run. The deletes of a partition are due together:
-// once there are enough to justify scanning its data files, once one is too old, or if the scan is cheap. isRewritten
-// has the data files that this run rewrites, and may be nil.
+// once there are enough to justify scanning its data files, once one is 19 hours old (maxConversionDelay), if the scan
+// is cheap, or with Options.EagerDeletes. None is due without Options.ConvertDeletes. isRewritten has the data files
+// that this run rewrites, and may be nil.
 //
 // waiting has the highest numbers of delete files and keys that stay in any partition.
 func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*snapshot.Entry]bool, waiting ReadCost) {
@@ -129,7 +130,7 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 	needed := s.NeededEquality(func(e *snapshot.Entry) bool { return !isRewritten[e] })
 	isOverdue := func(d *snapshot.Entry) bool { return o.Now.Sub(p.files.addedAt(d)) >= maxConversionDelay }
 
-	// Find the scopes whose deletes do not justify a scan yet.
+	// Find the partitions whose deletes do not justify a scan yet. Global deletes count as a partition of their own.
 	byScope := s.Deletes.EqualityByScope()
 	pending := make(map[string]ReadCost) // by scope: the deletes that are not due, and the rows to scan for them
 	var cheapRows int64
@@ -162,7 +163,7 @@ func (p *Plan) findDueDeletes(isRewritten map[*snapshot.Entry]bool) (isDue map[*
 		}
 	}
 
-	// Those scopes are converted anyway if their scans are cheap, both singly and in total. Either all cheap scans are
+	// Their deletes are converted anyway if their scans are cheap, both singly and in total. Either all cheap scans are
 	// due or none. Each round plans again, so picking some would let the next round pick more, without any bound on the
 	// run.
 	allowsCheapScans := o.ConvertDeletes && cheapRows <= cheapScanRows

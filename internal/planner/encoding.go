@@ -30,8 +30,9 @@ type groupRecord struct {
 
 // entryRecord is the encoded form of a snapshot.Entry. It has only the fields that a rewrite uses.
 //
-// Package snapshot has a second encoding of entries, for its temporary file. An entryRecord is stored for other
-// processes and is part of a task's digest, so it is self-contained, deterministic and validated.
+// Package snapshot has a second encoding of entries, for its temporary file. An entryRecord is instead stored for the
+// workers of a distributed compaction, and is hashed to identify their task. It is therefore self-contained,
+// deterministic and validated.
 type entryRecord struct {
 	Content              iceberg.ManifestEntryContent
 	Path                 string
@@ -65,9 +66,9 @@ type fileRecord struct {
 	LongRowGroups                          bool  `json:",omitempty"`
 }
 
-// Encode calls emit with a series of records, from which DecodeGroup restores the group without
-// reading manifests. The records are meant for encoding/json, and only for the same version of this
-// package. Planning a snapshot again gives the same records.
+// Encode serializes g for a worker of a distributed compaction. It calls emit with a series of records, from which
+// DecodeGroup restores the group without reading manifests. The records are meant for encoding/json, and only for the
+// same version of this package. Planning a snapshot again gives the same records.
 func (g Group) Encode(emit func(record any) error) error {
 	deletes := numberDeletes(g.Files)
 	header := groupRecord{
@@ -242,7 +243,8 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	return g, nil
 }
 
-// groupDecoder reads the records that follow a groupRecord.
+// groupDecoder restores the delete files and data files of an encoded Group for DecodeGroup, from the records that
+// follow its groupRecord.
 type groupDecoder struct {
 	tbl      *table.Table
 	next     func(record any) error

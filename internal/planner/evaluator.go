@@ -94,7 +94,7 @@ func lacksOrder(e *snapshot.Entry, declared sortorder.Sorting) bool {
 
 // hasOwnRange reports whether a medium file seems to be sorted already, because no comparable file overlaps its range
 // of sort keys. Comparable files are the other medium and full-size files that writers have added to its partition. The
-// result is always false in a clustered table.
+// result is always false in a clustered table, and for a file whose size alone is a reason to rewrite it.
 //
 // Many writers sort without recording the sort order. Lookups already skip such files, and a merge could only widen
 // their ranges.

@@ -74,11 +74,11 @@ type mark struct {
 	lacksLayout                  bool  // may lack the declared order, or the layout that coldfront.sort-key requires
 	longRowGroups                bool  // known to lack ColdFront's layout, which justifies a rewrite of this file alone
 
-	span rowsort.Range // the file's range of sort keys; the entries of a refreshed plan do not have it
+	span rowsort.Range // the file's range of sort keys, kept here because Entry.Ranges may be empty after Refresh
 }
 
-// markOf returns the recorded reasons to rewrite f. It returns the zero mark for a file that the planner did not
-// select.
+// markOf returns what the planner has recorded about f: its reasons to be rewritten, and the size of its live rows. It
+// returns the zero mark if g has no record of f.
 func (g Group) markOf(f snapshot.File) mark { return g.marks[f.Data.FilePath()] }
 
 // markOverlapping records that files are rewritten because they overlap too many others. It does not add them to
@@ -188,18 +188,19 @@ func (g Group) pays() bool {
 	return cost.pays(g.options.TargetFileSize) || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).lacksLayout })
 }
 
-// mergesOverlap reports whether the group is rewritten because its files overlap.
+// mergesOverlap reports whether the rewrite of g is meant to remove overlap. Either a file was selected because it
+// overlaps too many others, or g is sorted and Options.RewriteAll is set.
 func (g Group) mergesOverlap() bool {
 	return (g.options.RewriteAll && len(g.Sorting.Keys) > 0) || slices.ContainsFunc(g.Files, func(f snapshot.File) bool { return g.markOf(f).overlaps })
 }
 
-// pack divides g.Files into consecutive runs of at most limit bytes, each of which can become a group. A file above the
-// limit gets a run of its own.
+// pack divides g.Files into consecutive lists of at most limit bytes, each of which can become a group. A file above
+// the limit gets a list of its own.
 //
-// The runs are balanced to avoid a small remainder. pack computes the fewest runs that could hold the total, and ends
-// each run at the file boundary that is closest to an even part. For example, 14 files of 10 GiB with a limit of 100
-// GiB need two runs. Each run gets 70 GiB, instead of 100 GiB and 40 GiB. Files are never split or reordered, so an
-// additional run can be necessary.
+// The lists are balanced to avoid a small remainder. pack computes the fewest lists that could hold the total, and ends
+// each list at the file boundary that is closest to an even part. For example, 14 files of 10 GiB with a limit of 100
+// GiB need two lists. Each gets 70 GiB, instead of 100 GiB and 40 GiB. Files are never split or reordered, so an
+// additional list can be necessary.
 func (g Group) pack(limit int64) (runs [][]snapshot.File) {
 	total := dataBytes(g.Files)
 	bins := max(1, (total+limit-1)/limit)
@@ -273,15 +274,16 @@ func (g Group) OutputTable(tbl *table.Table) *table.Table {
 // false for an observed order.
 func (g Group) HasRequestedOrder() bool { return len(g.Sorting.Keys) > 0 && !g.isObserved }
 
-// MetricsModes returns the metrics mode of every leaf column of the outputs, by field ID.
+// MetricsModes returns the Iceberg metrics mode, such as "truncate(16)", with which each leaf column of g's output
+// files is written, by field ID.
 func (g Group) MetricsModes(tbl *table.Table) map[int]string {
 	exceedsLimit := func(f snapshot.File) bool { return f.Entry != nil && f.Entry.ExtraMetrics }
 	return property.MetricsModes(tbl, property.Outputs{SortFields: g.Sorting.FieldIDs(), InputsExceedLimit: slices.ContainsFunc(g.Files, exceedsLimit)})
 }
 
 // sortFiles puts g.Files into the order in which the rewrite reads them. Files that are merged for their overlap, or
-// that follow an observed order, are ordered by their sort keys. Other files are ordered by partition. byCommit breaks
-// ties, and should order files as they were written.
+// that follow an observed order, are ordered by their sort keys. Other files are ordered by partition, which matters
+// only in a group that spans several. byCommit breaks ties, and should order files as they were written.
 func (g Group) sortFiles(byCommit func(a, b *snapshot.Entry) int) {
 	byValue := g.mergesOverlap()
 	slices.SortFunc(g.Files, func(x, y snapshot.File) int {
@@ -321,7 +323,7 @@ func (g Group) overlap(f, other snapshot.File) bool {
 	return f.Entry != other.Entry && a.Low <= b.High && b.Low <= a.High
 }
 
-// packPartition divides g.Files, the candidates of one partition, into the file lists of its groups.
+// packPartition divides g.Files, all files to rewrite in one partition, into the file lists of its groups.
 //
 // Sorted groups may grow to Options.MaxSortBytes, but the memory for their deletes grows with them. The size limit is
 // therefore halved until every list fits in memory, or until the limit is down to what it would be without

@@ -20,38 +20,38 @@ type fileSpan struct {
 	start, end int64
 }
 
-// runSize estimates the size of the sorted run that the file s belongs to, as a fraction of the partition. Manifests do
-// not record runs, so it compares the file's size with that of all files that begin within its range, including itself.
+// runSize estimates the size of the layer that the file s belongs to, as a fraction of the partition. Manifests do not
+// record layers, so it compares the file's size with that of all files that begin within its range, including itself.
 //
 // The result is 1 if no other file begins there, and 1/4 if three more files of the same size do. It is near 0 if s is
 // small or overlaps many files.
 func (s *fileSpan) runSize() float64 { return s.cost(s.start) }
 
-// cost returns the price of removing the file s from the overlap: its size, divided by the length of the part of its
-// range that follows the position at. Positions are on the scale of s.start and s.end. A small file that reaches far is
-// the cheapest to merge.
+// cost ranks the file s among overlapping files, of which those with the lowest cost are merged first. The cost is the
+// size of s, divided by how far its key range extends beyond the key at. A small file that reaches far thus removes the
+// most overlap per rewritten byte. at is a key expressed as a number, like s.start and s.end; see fileSpan.
 func (s *fileSpan) cost(at int64) float64 { return float64(s.bytes) / float64(s.end-at) }
 
 // selectLayers chooses the files of a sorted partition to merge, so that at most maxDepth files contain any one key.
-// Each element of layers is one file. Elements with a nil file are rewritten in any case, and are not returned. All
-// rewritten files together count as one layer, because their outputs will not overlap. selectLayers reorders and
-// updates layers.
+// Despite its name, layers has one element for each file. An element whose file field is nil stands for a file that is
+// rewritten in any case, and is never returned. All rewritten files together count as one layer, because their outputs
+// will not overlap. selectLayers reorders and updates layers.
 //
-// For example, let maxDepth be 3. The partition has seven files of 512 MiB in three sorted runs, and has received a new
-// file N of 400 MiB:
+// For example, let maxDepth be 3. The partition has seven files of 512 MiB in three layers, and has received a new file
+// N of 400 MiB:
 //
-//	keys    0         25        50        75       99
-//	run A   [---A1---][---A2---][---A3---][---A4---]
-//	run B   [--------B1--------][--------B2--------]
-//	run C   [------------------C-------------------]
-//	new     [------------------N-------------------]
+//	keys     0         25        50        75       99
+//	layer A  [---A1---][---A2---][---A3---][---A4---]
+//	layer B  [--------B1--------][--------B2--------]
+//	layer C  [------------------C-------------------]
+//	new      [------------------N-------------------]
 //
-// Sorting N alone would leave four files at every key, so one run must be merged with N. A takes 2 GiB and B takes 1
+// Sorting N alone would leave four files at every key, so one layer must be merged with N. A takes 2 GiB and B takes 1
 // GiB, but C takes only 512 MiB, so the result is C. That is less than 1.5 times the size of N, so nothing is merged
 // early (see eagerMergeBytes). The rewrite of C and N reads 912 MiB of the partition's 3984 MiB, and leaves three
 // layers.
 func selectLayers(layers []*fileSpan, maxDepth int) []*fileSpan {
-	// Give each file's range a numeric start and end, so that the sizes of runs can be estimated.
+	// Give each file's range a numeric start and end, so that the sizes of layers can be estimated.
 	slices.SortFunc(layers, func(a, b *fileSpan) int { return cmp.Or(cmp.Compare(a.Low, b.Low), cmp.Compare(a.High, b.High)) })
 	offsets := make([]int64, len(layers)+1)
 	for i, l := range layers {
@@ -86,8 +86,8 @@ func selectLayers(layers []*fileSpan, maxDepth int) []*fileSpan {
 // rewritten in any case, usually the new data.
 //
 // The budget is 0 while needed is at most 1.5 times selectedBytes, so that a compaction costs about twice the new data.
-// Beyond that, merging only the smallest runs would get steadily more expensive, and the budget is twice needed. With 1
-// GiB of new data, a required merge of 1.5 GiB gets no budget, and one of 2 GiB gets 4 GiB.
+// Beyond that, merging only the smallest layers would get steadily more expensive, and the budget is twice needed. With
+// 1 GiB of new data, a required merge of 1.5 GiB gets no budget, and one of 2 GiB gets 4 GiB.
 //
 // The budget is spent on a different key range each time, so that no compaction has to merge everything.
 func eagerMergeBytes(needed, selectedBytes int64) int64 {
@@ -98,12 +98,12 @@ func eagerMergeBytes(needed, selectedBytes int64) int64 {
 }
 
 // smallestRuns returns the files to merge so that at most maxDepth files contain any one key. It walks through the keys
-// in ascending order. Wherever too many files overlap, it picks the files of the smallest sorted runs, which are the
+// in ascending order. Wherever too many files overlap, it picks the files of the smallest layers, which are the
 // cheapest to merge.
 //
-// eagerBytes is a budget for picking more files than necessary at those keys. Such a file is picked only if its run is
-// at most twice as large as the runs that are already merged there. layers must be sorted by lower bound, and have
-// start and end set.
+// eagerBytes is a budget for picking more files than necessary at those keys. Such a file is picked only if its layer
+// is at most twice as large as all that is already merged there. The argument layers has one element for each file. It
+// must be sorted by lower bound, and have start and end set.
 func smallestRuns(layers []*fileSpan, maxDepth int, eagerBytes int64) (merged []*fileSpan) {
 	ends := slices.SortedFunc(slices.Values(layers), func(a, b *fileSpan) int { return cmp.Compare(a.High, b.High) })
 	var (

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// minRewriteBytes is the live memory that rewriting needs in addition to the largest input row group.
+	// minRewriteBytes is the memory that the rewrite of a group needs in addition to its largest input row group, not
+	// counting headroom for the garbage collector.
 	minRewriteBytes = 16 << 20
-	// LivePercent is the percentage of memory available for live data. The rest is headroom for the
+	// LivePercent is the percentage of a memory limit that live heap objects may take. The rest is headroom for the
 	// garbage collector and the allocator.
 	LivePercent = 70
 )

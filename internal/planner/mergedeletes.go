@@ -29,6 +29,8 @@ type Merges struct {
 
 // NewMerges plans the merging of position delete files in p's snapshot. Delete files that apply to the same data files
 // are merged in tiers (see SplitByTier), once a partition has Options.MinInputFiles files to merge.
+// Options.EagerDeletes lifts that minimum, and from format version 3 nothing is merged without that option. Merges that
+// do not fit in memory are left out.
 //
 // rewritten is nil for merges that will be executed. Otherwise it has groups to treat as if they were committed. The
 // result then only predicts the merges that follow their rewrite, and must not be executed.
@@ -63,8 +65,8 @@ func countDeletes(merges []*PartitionDeletes) (n int) {
 	return n
 }
 
-// Concurrency returns how many of the partitions can be merged at a time. Together they use at
-// most half of the memory, because the plan and the garbage collector need the rest.
+// Concurrency returns how many of the merges to run at a time, which is at least one. Concurrent merges get half of the
+// memory, because the plan and the garbage collector need the rest.
 func (m Merges) Concurrency() int {
 	if m.memory == 0 {
 		return parallel.Requests
@@ -79,7 +81,7 @@ func (m Merges) Concurrency() int {
 	return int(max(1, min(parallel.Requests, available/(largest+readerMemory))))
 }
 
-// positionMemory is the memory in bytes per record during a merge.
+// positionMemory is the memory in bytes that a merge of position delete files needs for each delete record.
 const positionMemory = 32
 
 // PartitionDeletes is a set of position delete files of one partition that are merged together.
@@ -145,7 +147,8 @@ func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*
 	return out
 }
 
-// mergeSelector selects the position delete files of a plan's snapshot that are merged.
+// mergeSelector decides which position delete files of a plan's snapshot are merged with each other, for NewMerges and
+// RefreshMerges.
 type mergeSelector struct {
 	eager     bool // see Options.EagerDeletes
 	tbl       *table.Table
@@ -176,7 +179,7 @@ func newMergeSelector(tbl *table.Table, p *Plan, rewritten []Group) *mergeSelect
 	return m
 }
 
-// entriesOf returns the set of the groups' inputs.
+// entriesOf returns the manifest entries of all data files in groups, as a set.
 func entriesOf(groups []Group) map[*snapshot.Entry]bool {
 	set := make(map[*snapshot.Entry]bool)
 	for _, g := range groups {
@@ -250,8 +253,8 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 }
 
 // isSelected reports whether the delete files of a partition may be merged, given its data files. At least one data
-// file must belong to this plan and match Options.Where. The partition must also have been idle for
-// Options.MinPartitionIdle.
+// file must match Options.Where, and not be loaded only for reference (snapshot.Entry.Borrowed). The partition must
+// also have been idle for Options.MinPartitionIdle. Options.EagerDeletes bypasses this check.
 func (m *mergeSelector) isSelected(data []*snapshot.Entry) bool {
 	isOwned := func(e *snapshot.Entry) bool { return !e.Borrowed && m.plan.Snapshot.Matches(e) }
 	return slices.ContainsFunc(data, isOwned) && !m.plan.files.wasWrittenRecently(m.tbl, data)
@@ -261,8 +264,9 @@ func (m *mergeSelector) isWorthwhile(merges []*PartitionDeletes) bool {
 	return countDeletes(merges) >= m.plan.Request.Options.MinInputFiles
 }
 
-// refresh returns the planned merge with the entries of m's snapshot. It returns nil if one of the delete files is no
-// longer live, or if the files can no longer be merged.
+// refresh updates a merge that was planned on an earlier snapshot: it returns the same merge with the manifest entries
+// of m's snapshot. It returns nil if one of the delete files is no longer live, or if the files can no longer be
+// merged.
 func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
 	s := &PartitionDeletes{Spec: planned.Spec, FileScoped: planned.FileScoped, Data: m.data[planned.Deletes[0].Scope()]}
 	seen := make(map[string]bool)

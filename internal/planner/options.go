@@ -26,13 +26,15 @@ const (
 	OrderFilesDesc  = "files-desc"
 )
 
-// DefaultStreamMaxAge is how long a streaming writer is expected to return after its last commit.
+// DefaultStreamMaxAge is the default of Options.StreamMaxAge: how long after its last commit a streaming writer is
+// still assumed to be running.
 const DefaultStreamMaxAge = 30 * 24 * time.Hour
 
 const (
 	// batchMemoryDivisor limits the manifest entries that are planned at once to a quarter of Options.Memory.
 	batchMemoryDivisor = 4
-	// minBatchFiles is the lowest default of Options.BatchFiles, however little memory there is.
+	// minBatchFiles is the lowest default of Options.BatchFiles, the number of files that are planned at once, however
+	// little memory there is.
 	minBatchFiles = 1000
 )
 
@@ -61,6 +63,9 @@ const (
 )
 
 // Options selects the files to rewrite. A zero field uses its default.
+//
+// A candidate is a data file that has a reason to be rewritten. It is rewritten only if its group as a whole is worth
+// rewriting.
 type Options struct {
 	// TargetFileSize is the desired output size in bytes. The default is the table's
 	// write.target-file-size-bytes, or 512 MiB.
@@ -69,7 +74,7 @@ type Options struct {
 	MinFileSize int64
 	// MaxFileSize is the size in bytes above which a file is a candidate. Default: 180% of the target.
 	MaxFileSize int64
-	// MinInputFiles is the number of candidates that justifies a group of any size. Default: 5.
+	// MinInputFiles is the number of candidates that is enough for a group, however small they are. Default: 5.
 	MinInputFiles int
 	// RequireGain rewrites files for their size only if that lowers their scan cost ([ReadCost.Scan]) by about a tenth.
 	// Oversized files are then not split, because that never lowers the cost. Small files that may lack the declared
@@ -79,18 +84,18 @@ type Options struct {
 	// only equality delete files that are not converted have a limit: one per 4 MiB of the data that they apply to, but
 	// at least 20 and at most 1000.
 	DeleteFileThreshold int
-	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors
-	// cover at least this ratio of its rows, or when equality delete records reach this ratio of all
-	// the rows that they apply to. The default is 0.3. A value above 1 disables the rule.
-	// Unless the value is above the default, lower ratios apply to position deletes in quiet partitions and in old files.
+	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors cover at least this
+	// ratio of its rows, or when equality deletes or partition-scoped position deletes reach this ratio of all the rows
+	// that they apply to. The default is 0.3. A value above 1 disables the rule. Unless the value is above the default,
+	// lower ratios apply to position deletes in quiet partitions and in old files.
 	DeleteRatioThreshold float64
 	// ConvertDeletes declares that the caller converts equality deletes to position deletes; see [NewConversion].
 	// Equality deletes then cause no rewrite of a data file, unless they reach DeleteFileThreshold.
 	ConvertDeletes bool `json:",omitempty"`
-	// EagerDeletes processes delete files now, instead of waiting until enough have accumulated. Equality deletes are
-	// converted at once. As few as two position delete files are merged, even if they reference different data files,
-	// unless the table has file granularity. From format version 3, position delete files are replaced with deletion
-	// vectors.
+	// EagerDeletes processes delete files now, instead of waiting until enough have accumulated. With ConvertDeletes,
+	// equality deletes are converted at once. As few as two position delete files are merged, even if they reference
+	// different data files, unless the table has file granularity. From format version 3, position delete files are
+	// replaced with deletion vectors.
 	EagerDeletes bool `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
 	MaxGroupBytes int64
@@ -124,13 +129,13 @@ type Options struct {
 	MaxFiles int
 	// JobOrder is the execution order of groups. The default is OrderSmallFiles.
 	JobOrder string
-	// Strategy determines the order of the output rows. The default is StrategyAuto.
+	// Strategy determines the order of the output rows. The default is sortorder.StrategyAuto.
 	Strategy string
-	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST". It cannot be
-	// combined with StrategyBinpack.
+	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST". It cannot be combined with
+	// sortorder.StrategyBinpack.
 	SortBy string
-	// ClusterBy is a comma-separated list of clustering columns. With it, StrategyAuto means
-	// StrategyHilbert.
+	// ClusterBy is a comma-separated list of clustering columns. With it, sortorder.StrategyAuto means
+	// sortorder.StrategyHilbert.
 	ClusterBy string
 	// Memory is the limit in bytes for one group, or 0 for no limit. Groups that need more are skipped.
 	Memory int64
@@ -164,8 +169,8 @@ func DefaultTargetFileSize(tbl *table.Table) int64 {
 	return table.WriteTargetFileSizeBytesDefault // A plan reports an invalid property.
 }
 
-// SmallFileSize returns the size in bytes below which a file counts as small: minFileSize, or 75% of target if
-// minFileSize is 0.
+// SmallFileSize returns the size in bytes below which a data file is small or medium, not full-size: minFileSize, or
+// 75% of target if minFileSize is 0.
 func SmallFileSize(minFileSize, target int64) int64 {
 	return cmp.Or(minFileSize, target*minFileSizePercent/100)
 }
@@ -231,11 +236,11 @@ func (o Options) isOversized(df iceberg.DataFile) bool {
 	return !o.RequireGain && df.FileSizeBytes() > o.MaxFileSize && df.Count() > 1
 }
 
-// hasWrongSize reports whether a data file should be rewritten because it is too small or too large.
+// hasWrongSize reports whether the size of a data file is a reason to rewrite it: it is too small or too large.
 //
-// Too small usually means below MinFileSize. With RequireGain, a writer's file must also be below a quarter of the
-// target size. Otherwise a medium file would be rewritten for a gain that comes only from the tiny files next to it.
-// Files that compactor wrote are exempt from that rule, so they keep growing through the tiers until they are
+// Too small usually means below MinFileSize. With RequireGain, a file from another writer must also be below a quarter
+// of the target size. Otherwise a medium file would be rewritten for a gain that comes only from the tiny files next to
+// it. Files that compactor wrote are exempt from that rule, so they keep growing through the tiers until they are
 // full-size.
 func (o Options) hasWrongSize(e *snapshot.Entry) bool {
 	limit := o.MinFileSize
@@ -282,7 +287,8 @@ func (o Options) fileMemorySkipReason(f snapshot.File) string {
 }
 
 // FilesPerBatch returns how many data and delete files may be planned at once: BatchFiles, or its default. A table with
-// more files is planned in batches. The result is math.MaxInt if neither BatchFiles nor Memory is set.
+// more files is planned in parts of that size, called batches. The result is math.MaxInt if neither BatchFiles nor
+// Memory is set.
 func (o Options) FilesPerBatch() int {
 	switch {
 	case o.BatchFiles > 0:
@@ -294,7 +300,7 @@ func (o Options) FilesPerBatch() int {
 	}
 }
 
-// Order returns the options that select the sort order.
+// Order returns Strategy, SortBy and ClusterBy, from which sortorder.Resolve determines the order of the output rows.
 func (o Options) Order() sortorder.Request {
 	return sortorder.Request{Strategy: o.Strategy, SortBy: o.SortBy, ClusterBy: o.ClusterBy}
 }
@@ -302,8 +308,9 @@ func (o Options) Order() sortorder.Request {
 // Target is the desired output size and its acceptable range, in bytes.
 type Target struct{ Size, Min, Max int64 }
 
-// OutputCount returns the number of files to write for the given bytes of live rows, so that their average size is in
-// range and close to the target. It depends only on the total, so planning again gives the same count.
+// OutputCount returns the number of files to write for the given bytes of live rows, or 0 if there are none. It aims
+// for an average size that is close to t.Size, and between t.Min and t.Max. It depends only on the total, so planning
+// again gives the same count.
 //
 // A file just below the minimum would be rewritten again, and live is only an estimate. The range is therefore narrowed
 // by 5% of the target at each end. With the default sizes, it is 410 to 896 MiB. Then 1200 MiB give two files of 600

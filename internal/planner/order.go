@@ -46,8 +46,9 @@ func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
 	})
 }
 
-// OrderNotes returns notes for the user about tables without a declared sort order. The notes name each column whose
-// observed order the groups keep. If a partition was examined and showed no order, a note suggests declaring one.
+// OrderNotes returns notes for the user about the row order in the groups of p, if the table declares no sort order.
+// The notes name each column whose observed order a group keeps. If the partition of a group was examined (see
+// Unobserved) and showed no order, a note suggests declaring one. Partitions without a group get no note.
 func (p *Plan) OrderNotes() (notes []string) {
 	for _, g := range p.Groups {
 		id, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
@@ -61,13 +62,14 @@ func (p *Plan) OrderNotes() (notes []string) {
 	return slices.Compact(notes)
 }
 
-// minOrderedBytes is the rewrite size below which the order of rows is of no use to readers, so that it is not worth
-// observing.
+// minOrderedBytes is the number of bytes that a plan must rewrite in a partition before it looks for the partition's
+// observed order, unless Options.MinFileSize is even lower. In less data, the order of rows is of no use to readers.
 const minOrderedBytes = 1 << 20
 
 // Unobserved returns the partitions whose observed order the planner still needs, each as its data files from oldest to
-// newest. These are updated partitions of a table without a declared order. The caller should find their orders, add
-// them to Request.Observed, and plan again.
+// newest. These are partitions with updates (see HasUpdates) in a table without a declared order. With identifier
+// fields, every partition counts as updated. The strategy binpack needs no orders. The caller should find their orders,
+// add them to Request.Observed, and plan again.
 //
 // Finding an order takes column bounds, which are slow to read. A partition is therefore returned only if the plan
 // rewrites enough of it: Options.MinFileSize, or half of its bytes and at least minOrderedBytes. A smaller merge needs
@@ -140,8 +142,9 @@ func (k keyRanges) isScattered(f snapshot.File) bool {
 }
 
 // followObservedOrder makes group keep the observed order of its partition, which must be in group.Sorting. data has
-// all files of the partition, and outputs has the full-size files that earlier runs wrote. Outputs that overlap too
-// many files are added to group, or returned as a separate group if they do not fit. Otherwise the result is nil.
+// all files of the partition, and outputs has those that compactor wrote earlier and that have no reason of their own
+// to be rewritten. Any outputs that overlap too many files are added to group. If they do not fit, they are returned as
+// a separate group. The result is nil in all other cases.
 //
 // Usually it is enough to splice the files in the observed order, and group.Sorting is cleared. Rows are sorted only
 // where updates have scattered them. Sorting such rows yields files that span the partition, so their overlap is

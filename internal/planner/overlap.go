@@ -22,11 +22,12 @@ type overlapSelector struct {
 	unmergedLayers int // layers of a clustered table that are too large to merge
 }
 
-// addTo adds files from others to g, so that at most MaxOverlap files contain any one key after the rewrite. g has the
-// files of a partition that are rewritten in any case, and others has its remaining files.
+// addTo adds files from others to g, so that the rewrite brings the overlap of g's partition down to the limit; see
+// Options.MaxOverlap. g has the files of a partition that are rewritten in any case, and others has its remaining
+// files.
 //
-// The smallest sorted runs are merged, as in an LSM tree; selectLayers has an example. A row is rewritten when it moves
-// to a run about twice as large, so the long-term cost follows the ingested data rather than the table size.
+// The smallest layers are merged, as in an LSM tree; selectLayers has an example. A row is rewritten when it moves to a
+// layer about twice as large, so the long-term cost follows the ingested data rather than the table size.
 //
 // The result is usually nil. If g would become too large, the overlapping files are returned as a separate group
 // instead. Splitting the enlarged group by size would merge the unsorted files only with each other. Overlapping files
@@ -101,8 +102,8 @@ func (s *overlapSelector) canNarrow(f snapshot.File) bool {
 	return !r.Tight && (r.Known || !maybeSorted)
 }
 
-// explain returns a suffix for Plan.Reason that states the measured overlap, depths, and why no files are merged to
-// reduce it. It returns "" if depths is empty, as for an unsorted table.
+// explain returns a suffix for Plan.Reason that tells the user how much the files overlap, and why none are merged to
+// reduce that. depths is the measured overlap. explain returns "" if depths is empty, as for an unsorted table.
 func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 	if len(depths) == 0 {
 		return ""

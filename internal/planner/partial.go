@@ -20,7 +20,8 @@ import (
 const maxUnplannedDeletes = 20
 
 // ColdOptions returns the options for snapshot.FindCold, which decides after a compaction which manifests later runs
-// may skip. The options protect manifests with recently added small files, which the next plans are likely to merge.
+// may skip. The options tell it which files are small and recently added. The next plans are likely to merge those
+// files, so they should read their manifests.
 //
 // previous is the last result of FindCold. wasPartial reports whether the latest plan skipped any manifest. previous
 // may be nil only if wasPartial is false.
@@ -69,16 +70,18 @@ func HasAged(meta table.Metadata, minPartitionIdle time.Duration, plannedAt time
 }
 
 // limitToPartial restricts a plan that skipped some manifests to the groups that can be decided without them. It sets
-// NeedsFullPlan if it removes a group, if files were skipped, or if new deletes may call for work on the unread files.
+// NeedsFullPlan if it removes a group, if p.Skipped is not empty, or if new deletes may call for work on the unread
+// files.
 func (p *Plan) limitToPartial() {
 	groups := len(p.Groups)
 	p.Groups = slices.DeleteFunc(p.Groups, p.dependsOnUnread)
 	p.NeedsFullPlan = len(p.Groups) < groups || len(p.Skipped) > 0 || p.hasUnplannedDeletes()
 }
 
-// dependsOnUnread reports whether the decision to rewrite g needs the manifests that a partial snapshot skipped. A
-// plain merge of small files does not. The manifests are needed if a file is not small, if a file may be listed in them
-// too, or if g has deletes and is large enough to need the partition's observed order.
+// dependsOnUnread reports whether the decision to rewrite g needs the manifests that p has not read, because an earlier
+// run left no work in them. A plain merge of small files does not. The manifests are needed if a file is not small, if
+// a file may be listed in them too, or if g has deletes and is large enough to need the partition's observed order.
+// With Options.MinPartitionIdle, they are always needed.
 func (p *Plan) dependsOnUnread(g Group) bool {
 	if p.Request.Options.MinPartitionIdle > 0 { // The partition's latest write may be unread.
 		return true

@@ -40,7 +40,8 @@ type Plan struct {
 	Unused []iceberg.DataFile
 	// Malformed maps manifests that readers reject to the reason. The next commit rewrites them.
 	Malformed map[string]string
-	// Live counts the live files, bytes and rows of the whole table, even if the plan covers only a part.
+	// Live counts the live files, bytes and rows of the whole table, even if the plan covers only a part. Files in
+	// manifests that were not read because of Options.Where count only in its PrunedFiles.
 	Live snapshot.Totals
 	// SplitSort counts the partitions that are too large to be sorted as one group. Refresh does not set it.
 	SplitSort SplitSort
@@ -64,10 +65,13 @@ type Plan struct {
 // Unless r has a SkipReason, the caller must have called s.ReadRanges for the orders in r.Sorting and r.Observed, and
 // s.Select for r.Where.
 //
-// The plan is deterministic. Files of a partition are in its observed order, or else in the order of their commits. By
-// default, groups are ordered by descending small file count, descending size, then partition. A file is never split
-// across groups. A group never mixes partition specs, partitions of the current spec, or files with and without row
-// IDs.
+// The plan is deterministic. By default, groups are ordered by descending small file count, descending size, then
+// partition. A file is never split across groups. A group never mixes partition specs, partitions of the current spec,
+// or files with and without row IDs.
+//
+// The files of a partition are ordered by sort key if they are merged for their overlap, or are sorted with
+// Options.RewriteAll. Otherwise they are in the partition's observed order if it has one, or else in the order of their
+// commits.
 //
 // An unsupported table yields a plan with a Reason and no groups. New fails only if the deletes of a data file
 // contradict each other.
@@ -87,7 +91,8 @@ func New(tbl *table.Table, r Request, s *snapshot.Snapshot) (*Plan, error) {
 	return p, nil
 }
 
-// newEmptyPlan returns a plan without groups. If the table cannot be rewritten, it has a Reason and no Snapshot.
+// newEmptyPlan returns a plan of s without groups, for New or Refresh to fill in. If the table cannot be rewritten, it
+// has a Reason and no Snapshot.
 func newEmptyPlan(tbl *table.Table, r Request, s *snapshot.Snapshot) *Plan {
 	p := &Plan{Request: r, specID: tbl.Metadata().DefaultPartitionSpec()}
 	if s == nil {
@@ -129,7 +134,8 @@ func (p *Plan) RemoveGroups(done []Group) {
 	}
 }
 
-// SkipReason returns why a live data file of Snapshot cannot be rewritten, or "" if it can.
+// SkipReason returns why e, a live data file of p.Snapshot, cannot be rewritten, or "" if it can. It does not consider
+// memory. It fails if the deletes of the file contradict each other.
 func (p *Plan) SkipReason(e *snapshot.Entry) (string, error) {
 	f, _, err := p.files.evaluate(e)
 	if err != nil {

@@ -20,8 +20,9 @@ const (
 	// minSlowPositions is the number of records in position delete files from which they slow a query noticeably. That
 	// many cost about a tenth of a CPU second.
 	minSlowPositions = 100_000
-	// opensPerTarget is how many files a reader opens in the time that it scans one of the target size. Iceberg's defaults
-	// for that size and for read.split.open-file-cost give 128, but a query reads only about a quarter of the columns.
+	// opensPerTarget is how many files a reader opens in the time that it scans one of the target size. Iceberg's
+	// defaults for that size and for read.split.open-file-cost give 128, but a query reads only about a quarter of the
+	// columns.
 	opensPerTarget = 32
 )
 
@@ -35,7 +36,7 @@ type ReadCost struct {
 	Keys        int64 // records of equality delete files
 }
 
-// Add adds a data or delete file.
+// Add includes a data or delete file in the counts.
 func (c *ReadCost) Add(df iceberg.DataFile) {
 	c.Files++
 	switch df.ContentType() {

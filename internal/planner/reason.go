@@ -22,7 +22,8 @@ type Partitioning struct {
 }
 
 // Advice returns a message that suggests a coarser partition spec if the partitions are too small for compaction to
-// help. Otherwise it returns "". target is the target file size in bytes.
+// help. It returns "" otherwise, and also if most files stay in a previous spec, which a new spec would not affect.
+// target is the target file size in bytes.
 func (p Partitioning) Advice(target int64) string {
 	hasChangedSpec := 2*p.OlderSpecFiles > p.Files // Another change would not affect those files either.
 	if hasChangedSpec || p.Partitions < manyPartitions || p.Bytes/int64(p.Partitions) >= target/tinyPartitionsIn {
@@ -33,8 +34,8 @@ func (p Partitioning) Advice(target int64) string {
 }
 
 // emptyReason returns a message that tells the user why the plan has no groups. It names the thresholds that were not
-// reached, and their flags. mostCandidates is the largest number of candidate files in any partition. active counts the
-// partitions that were skipped because of recent writes.
+// reached, and their flags. mostCandidates is the largest number of files in any one partition that have a reason to be
+// rewritten. active counts the partitions that were skipped because of recent writes.
 func (g *grouper) emptyReason(mostCandidates, active int) string {
 	p, o := g.plan, g.options
 	var reason string
@@ -69,7 +70,7 @@ func (g *grouper) emptyReason(mostCandidates, active int) string {
 	return reason + g.explainDeletes() + g.explainPartitions() + g.overlaps.explain(p.Overlap(g.tbl).Depths())
 }
 
-// hasTwoSmallFiles reports whether any partition has at least two small files.
+// hasTwoSmallFiles reports whether any partition has at least two data files below Options.MinFileSize.
 func (g *grouper) hasTwoSmallFiles() bool {
 	small := make(map[string]int)
 	for _, e := range g.plan.Snapshot.Data {

@@ -24,8 +24,8 @@ type Request struct {
 	// Observed has the field ID of the column of each partition's observed order, by Entry.Scope. The ID is 0 if the
 	// partition was examined and shows no order. Observed applies only if Sorting has no keys; see Plan.Unobserved.
 	Observed map[string]int
-	// Modified has the modification times of some data files in the object store, by path; see Plan.Undated. A zero time
-	// means that the store could not tell. The map is not modified once it is set.
+	// Modified has the modification times of some data files in the object store, by path; see Plan.Undated. A zero
+	// time means that the store could not tell. The map is not modified once it is set.
 	Modified map[string]time.Time
 	// Where is the parsed Options.Where, or nil if that is empty or invalid.
 	Where iceberg.BooleanExpression

@@ -8,8 +8,8 @@ import (
 	"compactor/internal/outcome"
 )
 
-// Skips collects what a plan skips. Single files with the same reason share one element. The elements are in order of
-// first occurrence.
+// Skips collects the files and groups that cannot be rewritten, for the report. Files that are added one by one share
+// an element if they have the same reason. The elements are in order of first occurrence.
 type Skips []Skip
 
 // AddFile records a skipped file.
@@ -34,7 +34,8 @@ func (s *Skips) addGroup(g Group, reason string) {
 	*s = append(*s, Skip{Subject: g.Name(), Reason: reason, Files: len(g.Files), Bytes: g.Bytes})
 }
 
-// Skip describes a table, group or set of files that is deliberately not rewritten.
+// Skip describes a table, group or set of files that is not rewritten, and why. A step's result uses it both for what
+// was deliberately left out and for what failed.
 type Skip struct {
 	Subject    string             `json:"subject"`
 	Reason     string             `json:"reason"`
@@ -48,7 +49,7 @@ type Skip struct {
 // wholeTable is the Skip.Subject of a skipped table.
 const wholeTable = "table"
 
-// String returns the subject and the reason.
+// String returns "subject: reason", or only the reason if the whole table is skipped.
 func (s Skip) String() string {
 	if s.Subject == wholeTable {
 		return s.Reason

@@ -17,21 +17,23 @@ const (
 	// tierRatio limits the largest input of a merge to this multiple of the other inputs' total size. A larger file is
 	// held back.
 	tierRatio = 2
-	// quietPeriod is how long a partition must go without writes to count as quiet. Its small files are then merged
-	// regardless of tiers. The value is far from the period of any common job, such as 24 hours. Otherwise the files of
-	// one job would be rewritten just while the next job reads them.
+	// quietPeriod is how long a partition must go without writes to count as quiet. Its small files then get one final
+	// merge, regardless of tiers. The value is far from the period of any common job, such as 24 hours. Otherwise the
+	// files of one job would be rewritten just while the next job reads them.
 	quietPeriod = 31 * time.Hour
-	// trickleDivisor keeps a few late rows from causing the final merge of a quiet partition. The other small files
-	// must together have at least 1/trickleDivisor of the rows of the largest.
+	// trickleDivisor keeps a few late rows from causing the final merge of a quiet partition, which ignores tiers.
+	// Being quiet is no reason for that merge if the largest small file has more than this many times the rows of all
+	// the others together.
 	trickleDivisor = 100
 	// neglectedFiles is the number of small files from which a partition is merged completely, regardless of tiers, if
 	// compactor has written none of them.
 	neglectedFiles = 20
 )
 
-// holdBackLargeFiles removes from g.Files the files that are much larger than the others, and so are held back. g must have all
-// candidates of one partition. addedAt estimates when a file was added to the table. The result counts the files that
-// were held back, but is zero if g would not have been rewritten even with them.
+// holdBackLargeFiles removes from g.Files the files that are much larger than the others, and so are held back. g must
+// have all files of one partition that have a reason to be rewritten. addedAt estimates when a file was added to the
+// table. The result counts the files that were held back, but is zero if g would not have been rewritten even with
+// them.
 //
 // Merging all small files in every run would rewrite the previous output for the sake of a few new rows. Files are
 // therefore merged with files of a similar size, their tier, and a larger file waits for the others to catch up. For
@@ -43,6 +45,9 @@ const (
 //	3    300, 5 × 10       300        50      300 > 2 × 50
 //
 // These runs write 400 MiB. Merging everything each time would write 250 + 300 + 350 = 900 MiB.
+//
+// Only files that are rewritten for being small are held back. Nothing is held back in the final merge of a quiet
+// partition, for which g.settles is set, or in the first merge of a partition with many small files.
 func (g *Group) holdBackLargeFiles(addedAt func(*snapshot.Entry) time.Time) HeldBack {
 	// These files are not rewritten because of their size, so waiting would save nothing.
 	if g.options.RewriteAll || g.oldSpec || len(g.Files) == 0 {
@@ -177,12 +182,12 @@ func (e *TierEstimate) Mergeable() (files, bytes int64) {
 	return files, bytes
 }
 
-// The names of the files that compactor writes end in one of these suffixes. They tell later runs how far a partition
-// has been compacted, even after its snapshots have expired. If another writer uses such a name, that can only cause or
-// delay a rewrite.
+// The names of the Parquet data and delete files that compaction writes end in one of these suffixes. The suffixes tell
+// later runs how far a partition has been compacted, even after its snapshots have expired. If another writer uses such
+// a name, that can only cause or delay a rewrite.
 const (
-	MergedSuffix  = "-merged.parquet"  // of ordinary outputs, including delete files
-	settledSuffix = "-settled.parquet" // of the outputs of a quiet partition's final merge
+	MergedSuffix  = "-merged.parquet"  // of ordinary data files, and of position delete files
+	settledSuffix = "-settled.parquet" // of the data files from a quiet partition's final merge
 )
 
 // OutputSuffix returns the string that the names of g's output files must end in, such as "-merged.parquet". Later runs
@@ -197,7 +202,8 @@ func (g Group) OutputSuffix() string {
 // isSettled reports whether the name of a data file marks it as the output of a quiet partition's final merge.
 func isSettled(e *snapshot.Entry) bool { return strings.HasSuffix(e.Path(), settledSuffix) }
 
-// isOutput reports whether the name of a data or delete file marks it as the output of an earlier run.
+// isOutput reports whether the name of a Parquet data or delete file shows that an earlier compaction wrote it. It is
+// false for deletion vectors.
 func isOutput(e *snapshot.Entry) bool {
 	return strings.HasSuffix(e.Path(), MergedSuffix) || isSettled(e)
 }

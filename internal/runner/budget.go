@@ -26,7 +26,7 @@ type Budget struct {
 	Now            func() time.Time // the clock, which tests replace
 
 	TempDir    string         // empty means os.TempDir()
-	TempSize   int64          // size of the volume of TempDir in bytes, for a file system that reports more
+	TempSize   int64          // caps the free space that is assumed for TempDir, in bytes
 	TempSpace  *rowsort.Space // temporary space that the sorts of the run share; set by Runner.NewRun
 	MaxDeletes int            // files that the run may delete, across all tables
 	// RequestsPerSecond and BytesPerSecond limit the traffic to the object store. Package store enforces them.
@@ -111,8 +111,9 @@ func (b *Budget) MaxRequests() int {
 	return int(min(parallel.Requests, cmp.Or(b.Memory, defaultMemory())/requestMemory))
 }
 
-// ReservedMemory returns how many bytes of a table's memory budget are unavailable for rewriting rows, if parallel file
-// groups are rewritten concurrently. It covers the process itself, and each group's upload and read-ahead buffers.
+// ReservedMemory returns how many bytes of a table's memory budget are unavailable for rewriting rows. parallel is the
+// number of file groups that are rewritten concurrently. The result covers the process itself, and each group's upload
+// and read-ahead buffers.
 func ReservedMemory(parallel int) int64 { return BaseMemory + int64(parallel)*storeMemory }
 
 // ShareUploads returns a context in which the concurrent file groups of one table share their upload buffers, so that

@@ -6,9 +6,9 @@ import (
 	"compactor/internal/report"
 )
 
-// soleCause returns the cause that all errors of a table share, as a key of report.CauseOf. The report uses it to group
-// tables that failed for the same reason, such as a wrong secret. It ignores nil errors, and returns "" if there is no
-// error, or if the causes differ or are unknown.
+// soleCause returns the cause that all of errs share, in the form in which report.CauseOf returns it. The report uses
+// it to group tables that failed for the same reason, such as a wrong secret. It ignores nil errors, and returns "" if
+// there is no error, or if the causes differ or are unknown.
 func soleCause(errs []error) string {
 	var causes []string
 	for _, err := range errs {

@@ -104,8 +104,8 @@ func (h HeldClaim) Verify(ctx context.Context) (time.Time, error) {
 
 // claimTimeout returns how long a round waits for the claim. Without --max-duration, that is claim.timeout. With
 // --max-duration, a table counts as locked after a quarter of that duration, or after claim.timeout if that is less.
-// The wait ends at that point if other tables are queued. It also ends at the run's deadline, unless ignoreDeadline is
-// true.
+// The wait ends at that point if other tables are queued. Unless ignoreDeadline is true, it also ends at the run's
+// deadline, but the deadline does not shorten it below lateClaimTimeout.
 //
 // isShort is true if the deadline comes before the table would count as locked. A timeout then defers the work instead
 // of failing it.

@@ -10,9 +10,12 @@ import (
 	"compactor/pkg/claim"
 )
 
-// FindReadOnlyTables asks PostgreSQL which tables ColdFront has adopted read-only, and disables them for the rest of
-// the run. A run without a claim backend, such as a dry run, must work without PostgreSQL. Such a run opens a
-// connection of its own, and ignores a failure to connect.
+// FindReadOnlyTables asks PostgreSQL which tables ColdFront has adopted read-only, which means that other systems write
+// them without ColdFront's claim. It disables those tables for the rest of the run, unless the configuration's tables
+// section enables them.
+//
+// A run without a claim backend, such as a dry run, must work without PostgreSQL. If the configuration may name a
+// ColdFront server, such a run opens a connection of its own, and ignores a failure to connect.
 func (r *Runner) FindReadOnlyTables(ctx context.Context) (err error) {
 	claimer := r.Claimer
 	if hasBackend := claimer != nil && claimer.Mode() != claim.ModeNone; !hasBackend && r.Config.MayUseColdFront() {

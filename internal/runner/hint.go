@@ -52,8 +52,8 @@ type ColdFinder interface {
 	FindCold(ctx context.Context, t Target, rep result.Step) (*snapshot.Cold, error)
 }
 
-// Recurrence describes when a step that has left no work becomes due again. Until then, the hint lets scheduled runs
-// skip the step. Building or evaluating a Recurrence must not read any file.
+// Recurrence describes when a step that has left no work becomes due again. Until then, but for at most maxHintAge, the
+// hint lets scheduled runs skip the step. Building or evaluating a Recurrence must not read any file.
 type Recurrence struct {
 	// Settings are the values that the step's plan depends on. The step is due as soon as their JSON encoding changes.
 	Settings any
@@ -85,7 +85,7 @@ type hint struct {
 type stepHint struct {
 	Settings string    `json:"settings"` // digest of the settings that the step ran with; see Target.settingsDigest
 	Since    time.Time `json:"since"`    // when the step last examined the whole table; maxHintAge counts from here
-	RanAt    time.Time `json:"ran_at"`   // when the step last ran, even if it skipped cold manifests
+	RanAt    time.Time `json:"ran_at"`   // when the step last ran, even if it did not read the manifests in Cold
 
 	Version string       `json:"version,omitempty"` // the table's versionDigest, if the step found nothing to do
 	Result  storedResult `json:"result"`            // reported again by the runs that skip the step
@@ -195,7 +195,7 @@ func (t Target) saveHint(ctx context.Context) {
 }
 
 // recurrence returns the rules by which the hint may let this run skip a step. usesHint is false if the step must run
-// regardless: it is not Recurring, the target has no hint, the command names the step, or a table property that the
+// regardless: it is not Recurring, the target has no hint, the run is not a scheduled run, or a table property that the
 // step depends on is invalid.
 func (t Target) recurrence(op Operation) (_ Recurrence, usesHint bool) {
 	recurring, ok := op.(Recurring)
@@ -245,7 +245,7 @@ func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.St
 }
 
 // ColdManifests returns the manifests in which an earlier compaction has left no work, according to the hint. A
-// scheduled step need not read them. It returns nil if none are known, or if the command names the step.
+// scheduled step need not read them. It returns nil if none are known, or outside of a scheduled run.
 func (t Target) ColdManifests() *snapshot.Cold {
 	if t.hint == nil || t.explicit {
 		return nil
@@ -266,6 +266,9 @@ func (t Target) CanStoreHint(ctx context.Context) bool {
 // remember updates the hint in memory after a step has run. The step began at started, and returned rep and err. If the
 // step has left no work, it gets an entry that lets later runs skip it. Otherwise its entry is removed, so that the
 // next run repeats it. remember also records whether the step's work is postponed. saveHint writes the changes.
+//
+// An error that shows the table to be broken removes the entries of all steps. Apart from that, only Recurring steps of
+// a scheduled run are recorded. A dry run (Runner.DryRun) records nothing.
 func (t Target) remember(ctx context.Context, op Operation, started time.Time, rep result.Step, err error) {
 	h := t.hint
 	if h == nil || t.Runner.DryRun {

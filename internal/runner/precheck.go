@@ -29,22 +29,22 @@ const (
 // precheck in bytes. A precheck is a dry run that only reads metadata, so many of them share the memory of the whole
 // run. For example, 4 GiB allow 32 concurrent prechecks with 126 MiB each.
 //
-// It takes Budget.Memory for the budget of each concurrent table, as Budget.Divide leaves it.
+// Call it after Budget.Divide, because it expects Budget.Memory to be the budget of one table.
 func (r *Runner) PrecheckBudget(tables int) (concurrent int, memory int64) {
 	available := (r.Budget.Memory - BaseMemory) * int64(r.Budget.ParallelTables)
 	concurrent = max(1, min(tables, maxConcurrentPrechecks, int(available/minPrecheckMemory)))
 	return concurrent, available / int64(concurrent)
 }
 
-// LoadForPrecheck is like Load, but fails with store.ErrReadLimit if the table metadata is too large
-// for a precheck with the given memory.
+// LoadForPrecheck is like Load, but with a budget of only memory bytes, so that many tables can be examined at once;
+// see PrecheckBudget. It fails with store.ErrReadLimit if the table's metadata is too large for that budget.
 func (r *Runner) LoadForPrecheck(ctx context.Context, ident table.Identifier, memory int64) (Target, error) {
 	return r.loadWithin(ctx, ident, "", memory)
 }
 
-// ManifestsFit reports whether a precheck with the given memory, in bytes, can read the manifests of the table's
-// current snapshot and of the policy's branch. It estimates their size from the manifest lists, which the steps then
-// find in the store's cache. It returns false if a manifest list is unreadable.
+// ManifestsFit reports whether a dry run with a budget of memory bytes can read the manifests of the table's current
+// snapshot and of the policy's branch. It estimates their size from the manifest lists, which the steps then find in
+// the store's cache. It returns false if a manifest list is unreadable.
 func (t Target) ManifestsFit(ctx context.Context, memory int64) bool {
 	if view := t.policyView(); view != t.Table && !t.snapshotFits(ctx, view.CurrentSnapshot(), memory) {
 		return false
@@ -52,8 +52,9 @@ func (t Target) ManifestsFit(ctx context.Context, memory int64) bool {
 	return t.snapshotFits(ctx, t.Table.CurrentSnapshot(), memory)
 }
 
-// snapshotFits reports whether the manifests of head are estimated to need at most half of memory, which is a
-// precheck's budget in bytes. It returns true for a nil head, and false if the manifest list is unreadable.
+// snapshotFits reports whether a dry run with a budget of memory bytes can read the manifests of head. Their estimated
+// size in memory, plus an allowance for the files that the table's snapshots have removed, must be at most half of the
+// budget. It returns true for a nil head, and false if the manifest list is unreadable.
 func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory int64) bool {
 	if head == nil {
 		return true
@@ -73,9 +74,10 @@ func (t Target) snapshotFits(ctx context.Context, head *table.Snapshot, memory i
 	return err == nil && need <= memory/2
 }
 
-// precheckTables examines all tables concurrently before any work starts, and records its findings in runs. It reads
-// each table's last attempt from the hint, for the schedule. If a dry run shows that no step has work, it marks the
-// table as idle and completes its report, so that the table is not scheduled.
+// precheckTables examines the tables concurrently before any work starts, and records its findings in runs. It reads
+// from each table's hint how the last work on the table ended, for the schedule. If that work finished, and a dry run
+// shows that no step has work now, it marks the table as idle and completes its report, so that the table is not
+// scheduled. It examines no further table once half of --max-duration has passed.
 //
 // It keeps no loaded table, so work always starts from a new load. It ignores errors, because they recur during that
 // work and are reported then.
@@ -111,8 +113,9 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 	})
 }
 
-// precheckIdle returns the table's report if a dry run shows that no step has work. A table that is too
-// large for the precheck does not count as idle.
+// precheckIdle reports whether the table is idle, which means that a dry run finds no work for any step of j. If so, it
+// also saves the table's hint and returns the table's report. A table whose dry run would need more than memory bytes
+// does not count as idle.
 func (t Target) precheckIdle(ctx context.Context, j Job, memory int64) (_ result.Table, idle bool) {
 	task := t.Runner.Progress.StartPhase(t.Name, "checking")
 	defer task.Done()

@@ -42,8 +42,8 @@ type Runner struct {
 	Progress *progress.Sink // may be nil
 	// ConfigFlag is the value of --config, if any, for suggested commands.
 	ConfigFlag string
-	// QuietWarnings is true if Log omits warnings only because of --quiet. A warning about a mistake that can cost
-	// history is then logged anyway.
+	// QuietWarnings is true if Log omits warnings only because of --quiet. If the run expires snapshots, the warnings
+	// about patterns that match no table are then logged anyway.
 	QuietWarnings bool
 	// QuietErrors omits the errors of steps from the log. It is set if the log and the report go to the same
 	// destination, where each error would appear twice.
@@ -65,9 +65,9 @@ type Runner struct {
 	readOnly claim.ReadOnlyTables // tables that ColdFront has adopted read-only; see FindReadOnlyTables
 }
 
-// NewRun returns a copy of r for one run, with a run ID, a start time, a deadline and the defaults of its budget. If r
-// already has a run ID, a start time or a deadline, the copy keeps it. options override the configuration; see
-// [config.Config.WithOptions]. If they are invalid, the error wraps ErrUsage.
+// NewRun returns a copy of r for one run, with a run ID, a start time, the defaults of its budget, and a deadline if
+// Budget.MaxDuration is set. If r already has a run ID, a start time or a deadline, the copy keeps it. options override
+// the configuration; see [config.Config.WithOptions]. If they are invalid, the error wraps ErrUsage.
 func (r *Runner) NewRun(options ...any) (*Runner, error) {
 	cfg, err := r.Config.WithOptions(options...)
 	if err != nil {
@@ -103,7 +103,8 @@ func NewTemplate(r *Runner) *Template { return &Template{r} }
 // NewRun calls [Runner.NewRun].
 func (t *Template) NewRun(options ...any) (*Runner, error) { return t.runner.NewRun(options...) }
 
-// Deliver passes the full report of a call to Runner.OnReport, if that is set.
+// Deliver passes report to Runner.OnReport, if that is set. The methods of package maintenance call it with their full
+// report, so that the command can print more than they return.
 func (r *Runner) Deliver(report any) {
 	if r.OnReport != nil {
 		r.OnReport(report)
@@ -120,7 +121,7 @@ func Hooked[T any](r *Runner, value T) T {
 }
 
 // LoadConfig is like config.Load, but also checks the syntax of filters and of lists of columns. The error wraps
-// ErrUsage, unless a server has failed.
+// ErrUsage, unless it is a failure to read ColdFront's settings from PostgreSQL.
 func LoadConfig(src config.Source) (*config.Config, error) {
 	src.Validators = map[string]func(string) error{
 		"compact.where":      filter.Check,
@@ -147,8 +148,9 @@ type Job struct {
 	// Configs has, by step name, a configuration that replaces that of the run for one step, because the step was given
 	// options of its own.
 	Configs map[string]*config.Config
-	// Explicit is true if the command names a single step. The step then runs even if the policy
-	// disables it, and fails if it does not apply to the table. With Tables.All, a table can still opt out.
+	// Explicit is true if the caller has asked for these steps in particular, as "compactor expire" and
+	// Maintainer.Apply do, and false for a scheduled run. A step then runs even if the policy does not enable it, and
+	// fails if it does not apply to the table. With Tables.All, a table can still opt out of a step.
 	Explicit bool
 
 	selection Selection // the expansion of Tables; set by Runner.Run
@@ -243,8 +245,8 @@ func ranExpiration(t result.Table) bool {
 // tableRun is the state of one table in a run.
 type tableRun struct {
 	ident table.Identifier
-	last  attempt // the latest earlier attempt, from the hint; zero if the precheck did not read one
-	idle  bool    // the precheck found no work, and has completed the report
+	last  attempt // the latest work of an earlier run, from the hint; zero if precheckTables read none
+	idle  bool    // precheckTables found no work, and has completed the report
 
 	report result.Table
 	errs   []error // one for each step that ran, then any error of the table itself

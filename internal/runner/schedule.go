@@ -26,7 +26,7 @@ type attemptState int
 // States of an attempt. Among tables that the same run has worked on, the lower state goes first in the next run.
 const (
 	finished   attemptState = iota // the work ended without a failure, and nothing was deferred
-	unfinished                     // the work failed or was deferred, or a precheck has not shown the table to be idle
+	unfinished                     // the work failed or was deferred, or a dry run has not shown the table to be idle
 	running                        // the work is in progress, or its process has died
 )
 
@@ -61,9 +61,9 @@ func schedule(runs []*tableRun, now time.Time) []*tableRun {
 	return queue
 }
 
-// beginAttempt writes state to the table's hint before work or a precheck starts. If this process dies, the next run
-// finds that state and schedules the table later. Only the first call on a loaded hint has an effect, and only in a run
-// over several tables.
+// beginAttempt records state in the table's hint, and tries to save the hint, before a step or its dry run starts. If
+// this process dies, the next run finds that state and schedules the table later. Only the first call on t.hint has an
+// effect, and only in a run over several tables.
 func (t Target) beginAttempt(ctx context.Context, state attemptState) {
 	h := t.hint
 	if !h.tracksAttempts || h.hasBegun {

@@ -65,8 +65,8 @@ type ListFailure struct {
 // Select returns the tables that a command works on. It expands globs and --all by listing the catalog, and removes
 // duplicate and excluded tables. It does not check that explicitly named tables exist.
 //
-// The error wraps ErrUsage if a glob matches no table, if the exclusions leave none, or if an exclusion or a tables
-// entry of the configuration names a namespace instead of its tables.
+// The error wraps ErrUsage if a glob matches no table, if the exclusions leave none, or if an exclusion or an entry in
+// the configuration's tables section names a namespace instead of its tables.
 func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	s := Selection{Tables: tables}
 	if err := tables.Validate(); err != nil {
@@ -151,9 +151,9 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 	return s, r.rejectNamespacePatterns(ctx, s)
 }
 
-// rejectNamespacePatterns returns ErrUsage if an exclusion or a tables entry of the configuration names a namespace,
-// such as "sales" instead of "sales.*". Such a pattern matches no table, so the tables that it was meant for would be
-// maintained without it. Only the namespaces that contain a chosen table, at any depth, are checked.
+// rejectNamespacePatterns returns ErrUsage if an exclusion or an entry in the configuration's tables section names a
+// namespace, such as "sales" instead of "sales.*". Such a pattern matches no table, so the tables that it was meant for
+// would be maintained without it. Only the namespaces that contain a chosen table, at any depth, are checked.
 func (r *Runner) rejectNamespacePatterns(ctx context.Context, s Selection) error {
 	seen := map[string]bool{}
 	for _, ident := range s.Chosen {
@@ -175,7 +175,7 @@ func (r *Runner) rejectNamespacePatterns(ctx context.Context, s Selection) error
 	return nil
 }
 
-// rejectPatternsOf returns ErrUsage if a pattern in exclude or a tables entry of the configuration is the name of the
+// rejectPatternsOf returns ErrUsage if a pattern in exclude or in the configuration's tables section is the name of the
 // namespace ns, and no table has that name. Patterns with wildcards are never rejected: a glob such as *_tmp may be
 // meant for tables that come and go.
 func (r *Runner) rejectPatternsOf(ctx context.Context, ns table.Identifier, exclude []string) error {
@@ -235,8 +235,9 @@ func (s *Selection) recordUnlisted(ns table.Identifier) {
 	s.recordMatches(func(glob string) bool { return canMatchWithin([]string{glob}, ns) })
 }
 
-// unmatchedEntries returns the tables entries of the configuration that match no table, and may be misspelled. It
-// considers only the entries that fall within the command's globs, because other tables may not have been listed.
+// unmatchedEntries returns the entries in the configuration's tables section that match no table, and may be
+// misspelled. It considers only the entries that fall within the command's globs, because other tables may not have
+// been listed.
 func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.TablePolicy) {
 	for _, entry := range cfg.Tables {
 		if s.covers(cfg, entry.Match) && !s.matched[entry.Match] {
@@ -246,7 +247,7 @@ func (s Selection) unmatchedEntries(cfg *config.Config) (unmatched []config.Tabl
 	return unmatched
 }
 
-// UnmatchedEntries lists the catalog and returns the tables entries of the configuration that match no table.
+// UnmatchedEntries lists the catalog and returns the entries in the configuration's tables section that match no table.
 func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, error) {
 	all, err := r.Select(ctx, Tables{All: true})
 	if err != nil {
@@ -258,7 +259,8 @@ func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, er
 	return all.unmatchedEntries(r.Config), nil
 }
 
-// warnUnmatchedGlobs warns about globs that match no listed table, since they may be misspelled.
+// warnUnmatchedGlobs warns about exclusions and entries in the configuration's tables section that match no listed
+// table, since they may be misspelled.
 func (r *Runner) warnUnmatchedGlobs(log zerolog.Logger, sel Selection) {
 	for _, glob := range sel.Exclude {
 		if !sel.matched[glob] && (sel.All || len(sel.Globs) > 0) {
@@ -271,8 +273,8 @@ func (r *Runner) warnUnmatchedGlobs(log zerolog.Logger, sel Selection) {
 }
 
 // Gone returns a function that reports whether the named table is known to have been dropped or excluded. The metrics
-// use it to discard the values of such tables. A selected table is gone if it was not found. Any other table is gone if
-// the command's globs match its name, unless its namespace could not be listed.
+// use it to discard the values of such tables. A selected table is gone if its error says that it or its namespace does
+// not exist. Any other table is gone if the command's globs match its name, unless its namespace could not be listed.
 //
 // outcomes has the error, or nil, of each table and each ListFailure of the selection, by name.
 func (r *Runner) Gone(s Selection, outcomes map[string]error) func(name string) bool {
@@ -310,8 +312,8 @@ func (s Selection) excludes(ns table.Identifier) bool {
 	})
 }
 
-// canMatchWithin reports whether any glob could match a table in ns or a nested namespace. It ignores
-// case, as the catalog may.
+// canMatchWithin reports whether any glob could match a table in ns or a nested namespace. It ignores case, because
+// some catalogs do.
 func canMatchWithin(globs []string, ns table.Identifier) bool {
 	name := strings.ToLower(strings.Join(ns, ".")) + "."
 	for _, glob := range globs {
@@ -345,8 +347,9 @@ func (r *Runner) lookUpName(ctx context.Context, typed table.Identifier) table.I
 	return ident
 }
 
-// detectCaseSensitivity enables case-insensitive matching if the catalog ignores case. It queries
-// the catalog only if a configured pattern or extra glob would match the table except for case.
+// detectCaseSensitivity makes globs and policies ignore the case of table names (Config.IgnoreCase) if the catalog
+// does. It asks the catalog only if the answer matters: a pattern in the configuration or in extraGlobs must match
+// ident except for case.
 func (r *Runner) detectCaseSensitivity(ctx context.Context, ident table.Identifier, extraGlobs ...string) {
 	if r.Config.DependsOnCase(policyName(ident), extraGlobs) {
 		r.Config.IgnoreCase = r.Catalog.IsCaseInsensitive(ctx, ident)

@@ -47,7 +47,8 @@ type Reclaimer interface {
 }
 
 // Disabled reports whether the configuration disables a step for the table, or disables the whole table. If so, it also
-// returns the result to report in place of running the step. It uses only the table's loaded metadata.
+// returns the result to report in place of running the step. It uses only the table's loaded metadata. A table that
+// ColdFront has adopted read-only counts as disabled. A step with Traits.Recovers is never disabled.
 func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 	code, isTableDisabled := t.Runner.tableDisabled(t.Table.Identifier(), t.Table.Properties())
 	switch enabled := t.Policy.Switch(op.Traits().Name); {
@@ -80,8 +81,8 @@ func notStarted(op Operation, code result.Code) result.Step {
 	return rep
 }
 
-// viewFor returns the table on the branch that a step works on: the policy's branch if the step follows it, and
-// otherwise main. The branch may not exist.
+// viewFor returns the table with the head of the step's branch as its current snapshot. That is the policy's branch if
+// Traits.FollowsBranch is set, and otherwise main. The branch may not exist.
 func (t Target) viewFor(op Operation) *table.Table {
 	if op.Traits().FollowsBranch {
 		return t.policyView()
@@ -133,8 +134,8 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 }
 
 // wasDroppedDuringStep reports whether a step's error can be ignored, because the table was dropped or re-created while
-// the step ran. It reloads the table to find out. It returns false for a nil error and for ErrIntegrity. A table that
-// the command names must still exist, and if the command also names the step, no error is ignored.
+// the step ran. It reloads the table to find out. It returns false for a nil error and for ErrIntegrity. If the caller
+// named the table, rather than a glob, only its re-creation during a scheduled run is ignored.
 func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 	if stepErr == nil || errors.Is(stepErr, outcome.ErrIntegrity) || (t.named && t.explicit) {
 		return false
@@ -147,9 +148,8 @@ func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 }
 
 // RunIfApplicable runs a step on the table, and turns expected obstacles into results instead of errors. Reaching
-// --max-duration defers the work. Unless the command names the step, a limitation of the table skips the step, because
-// it would otherwise fail every scheduled run. Postponed work is not an error either, until it has been due for too
-// long.
+// --max-duration defers the work. In a scheduled run, a limitation of the table skips the step, because it would
+// otherwise fail every run. Postponed work is not an error either, until it has been due for too long.
 //
 // A panic is returned as an error, so that the other tables are still maintained.
 func (t Target) RunIfApplicable(ctx context.Context, op Operation) (_ result.Step, err error) {

@@ -30,7 +30,7 @@ const maxTableAge = 30 * time.Second
 // nil. othersWait is true if other tables are queued behind this table, so that its steps must leave them time.
 //
 // Most failures of a step do not stop the later steps. These do: a conflict, an ambiguous commit, a held or lost claim,
-// an integrity failure, a panic, a signal, and a failure of the whole object store.
+// an integrity failure, a panic, a signal, and a failure of the whole object store, unless the store is merely full.
 func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, othersWait bool) (result.Table, []error) {
 	out := result.Table{Table: tablename.String(ident), Steps: []result.Step{}}
 	var errs []error

@@ -96,9 +96,9 @@ func (r *Runner) TableContext(ctx context.Context, ident table.Identifier) conte
 // quotes.
 func policyName(ident table.Identifier) string { return strings.Join(ident, ".") }
 
-// forStep returns a copy of the target for one step of a job, with the step's own configuration if the job has one. If
-// the command names the step, the step is enabled regardless of the policy. With --all, a table that has opted out of
-// the step stays disabled.
+// forStep returns a copy of the target for one step of a job, with the step's own configuration if the job has one.
+// Outside of a scheduled run (Job.Explicit), it enables the step in the copy's policy. With --all, the step stays
+// disabled for a table that has opted out of it.
 func (t Target) forStep(op Operation, j Job) Target {
 	if cfg := j.Configs[op.Traits().Name]; cfg != nil {
 		r := *t.Runner
@@ -116,8 +116,8 @@ func (t Target) forStep(op Operation, j Job) Target {
 	return t
 }
 
-// optOut describes the table property or tables entry that disables a step for this table in particular. It returns ""
-// if there is none.
+// optOut describes the table property, or the entry in the configuration's tables section, that disables a step for
+// this table in particular. It returns "" if there is none.
 func (t Target) optOut(op Operation) string {
 	return t.Runner.Config.OptOut(policyName(t.Table.Identifier()), t.Table.Properties(), op.Traits().Name)
 }
@@ -141,13 +141,14 @@ func (t Target) IsSet(key string) bool {
 	return t.Runner.Config.IsSet(policyName(t.Table.Identifier()), t.Table.Properties(), key)
 }
 
-// ShortenedRetention returns a note for each setting of a step that retains less than the table's owner chose.
+// ShortenedRetention returns a note for the report about each setting of the named step, such as expire.older_than,
+// with which t.Policy retains less than the table's properties ask for.
 func (t Target) ShortenedRetention(step string) []string {
 	return t.Runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
 }
 
-// warnAboutProperties logs the table properties that are invalid or not fully honored. It is called
-// once per table, before the first step.
+// warnAboutProperties logs the table properties that are invalid or not fully honored. A run calls it at most once per
+// table.
 func (t Target) warnAboutProperties() {
 	log := t.Runner.Log.With().Str("table", t.Name).Logger()
 	if err := t.ValidateProperties(""); err != nil {
@@ -162,7 +163,7 @@ func (t Target) warnAboutProperties() {
 	}
 }
 
-// policyView returns the table on the policy's branch, which may not exist.
+// policyView returns the table with the head of the policy's branch as its current snapshot. That branch may not exist.
 func (t Target) policyView() *table.Table { return branchview.Table(t.Table, t.Policy.Branch) }
 
 // OnBranch returns a copy of the target whose table has the head of the named branch as its current snapshot. If the

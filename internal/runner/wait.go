@@ -23,16 +23,16 @@ import (
 
 // How long due work may stay postponed before the step fails.
 const (
-	// maxWait is the usual limit on postponed work. It is the longest time for which a single write-audit-publish job
-	// can postpone a step.
+	// maxWait is the usual limit on postponed work. It equals the time after which the unpublished writes of a
+	// write-audit-publish job count as abandoned.
 	maxWait = history.MaxJobDuration
-	// maxCommitWait is the limit on work that is postponed because storage has a commit that the catalog lacks. The
-	// table's next write ends that wait, and some tables are written only weekly.
+	// maxCommitWait is the limit on work that is postponed because storage has a newer metadata file than the catalog
+	// points to. The table's next write ends that wait, and some tables are written only weekly.
 	maxCommitWait = 14 * 24 * time.Hour
 )
 
-// minCostlyManifests is the number of small manifests from which a postponed merge deserves attention. Iceberg Java's
-// writers also let this many accumulate (commit.manifest.min-count-to-merge).
+// minCostlyManifests is the smallest number of manifests to merge for which a postponed manifest rewrite is reported,
+// and can become overdue. Iceberg Java's writers also let this many accumulate (commit.manifest.min-count-to-merge).
 const minCostlyManifests = 100
 
 // WorkFinder is an Operation that can tell whether a snapshot needs the step, without doing the work. The runner uses
@@ -53,8 +53,8 @@ type wait struct {
 }
 
 // waitOf reports whether the limitation that a step has met only postpones its work, and if so, describes the wait.
-// Three limitations do: an unpublished branch, replication lag, and a commit that the catalog lacks. reason and err are
-// the step's reason and error.
+// Three limitations do: an unpublished branch, replication lag, and a metadata file in storage that is newer than the
+// catalog's. reason and err are the step's reason and error.
 func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok bool) {
 	switch limitation {
 	case outcome.LimitationUnpublishedBranch:
@@ -124,8 +124,8 @@ func isMinorWork(rep result.Step) bool {
 // evidence. The hint records since when runs have postponed the work. The table's history shows whether the snapshot of
 // w.limit ago already needed the step.
 //
-// The history is not used for a wait that ends by itself, because a first or a weekly run may find old work and meet an
-// audit by chance.
+// The history is used only for a step that is a WorkFinder. It is not used for a wait that ends by itself, because a
+// first or a weekly run may find old work and meet an audit by chance.
 //
 // For example, with the usual limit of 79 hours, a run on Friday at 12:00 looks back to Tuesday at 05:00. The work is
 // overdue if the hint's wait began before then, or if the snapshot that was current then had work. A compaction since

@@ -39,13 +39,14 @@ type PurgeOptions struct {
 	// Budget limits the deletes. It must not be a nil interface.
 	Budget Budget
 	// IsReferenced reports whether a table references the file that was at path. If so, and the file is missing, its
-	// copy is kept. It is called only for files whose grace period has ended, and an error stops the purge.
+	// copy is kept. It is called only for files that would otherwise be purged, and an error stops the purge.
 	IsReferenced func(path string) (bool, error)
 }
 
 // purge holds the state of one call to Trash.Purge, which deletes the objects of the trash whose grace period has
-// ended. It needs no claim, because no table references those objects. On a versioned bucket, it deletes only the
-// trash's lists of object versions, and leaves the versions themselves to the bucket's lifecycle rules.
+// ended. It needs no claim, because no table references those objects. On a versioned bucket, the trash usually has
+// lists of the versions of removed files instead of copies. A purge deletes those lists, and leaves the versions
+// themselves to the bucket's lifecycle rules.
 type purge struct {
 	trash *Trash
 	opts  PurgeOptions
@@ -61,9 +62,11 @@ type dueObject struct {
 	files int // how many files it stands for: one for a copy, any number for a list of object versions
 }
 
-// Purge permanently deletes the files of the trash whose grace period has ended, as far as the budget allows. It keeps
-// the copy of a file that a table references and lacks, and counts it as Needed. If no file is due, it sends only one
-// request. The counts are also valid after an error, which wraps ErrPartial.
+// Purge permanently deletes the files of the trash whose grace period has ended, as far as the budget allows. If a
+// table references a file that is missing from its original path, Purge keeps the copy and counts it as Needed. The
+// counts are also valid after an error, which wraps ErrPartial.
+//
+// It first lists only the trash's subdirectories, and stops there if their names show that no grace period has ended.
 func (t *Trash) Purge(ctx context.Context, o PurgeOptions) (result.Purge, error) {
 	p := &purge{trash: t, opts: o}
 	err := p.scan(ctx)

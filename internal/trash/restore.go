@@ -17,7 +17,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// maxRecordBytes limits the size of a list of object versions, which has a few thousand paths.
+// maxRecordBytes is the size above which a JSON list of versionRecords in the trash counts as corrupt, and is not read.
+// A real list has at most a few thousand paths.
 const maxRecordBytes = 32 << 20
 
 // File is a removed file that can be restored, either from a copy in the trash or from an object version that the
@@ -25,7 +26,7 @@ const maxRecordBytes = 32 << 20
 type File struct {
 	Path      string // where the file was
 	Bytes     int64
-	Run       string    // name of the run that moved the file to the trash; empty for a PreviousVersion
+	Run       string    // the trash's subdirectory that has the file (Trash.Run); empty for a PreviousVersion
 	TrashedAt time.Time // when the run started, or the version was deleted
 	Due       time.Time // when its grace period ends; zero if the run has not stored that
 
@@ -77,12 +78,13 @@ func (t *Trash) parseObject(o store.Object) (_ trashObject, ok bool) {
 	return trashObject{o, run, section, name}, isRun && (isCopy || section == versionsSection)
 }
 
-// errCorruptRecord means that a list of object versions cannot be decoded.
+// errCorruptRecord means that a JSON list of versionRecords in the trash is too large or cannot be decoded. On a
+// versioned bucket, the trash stores such lists instead of copies.
 var errCorruptRecord = errors.New("corrupt list of object versions")
 
-// filesOf returns the removed files that the object o can restore: one file for a copy, and all listed files for a list
-// of object versions. It reads such a list from the store. The error wraps errCorruptRecord if the list cannot be
-// decoded.
+// filesOf returns the removed files that the object o can restore: one file if o is a copy, and all listed files if o
+// is a list of the versions that a versioned bucket keeps. It reads such a list from the store. The error wraps
+// errCorruptRecord if the list cannot be decoded.
 func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 	file := File{Bytes: o.Size, Run: o.run.name, TrashedAt: o.run.started, Due: o.run.due(), copyPath: o.Path}
 	switch name := strings.TrimSuffix(o.name, copySuffix); o.section {
@@ -119,8 +121,8 @@ func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 }
 
 // Files yields all files in the trash, in no particular order. A path appears more than once if several runs have
-// removed it. If a list of object versions cannot be read, Files yields the error and continues. If the listing fails,
-// it yields the error and ends.
+// removed it. On a versioned bucket, the trash has lists of object versions instead of copies. If such a list cannot be
+// read, Files yields the error and continues. If the listing fails, it yields the error and ends.
 func (t *Trash) Files(ctx context.Context) iter.Seq2[File, error] {
 	return func(yield func(File, error) bool) {
 		for o, err := range t.objects(ctx) {

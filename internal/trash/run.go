@@ -39,7 +39,8 @@ func parseRun(name string) (r run, ok bool) {
 	return r, err == nil
 }
 
-// due returns when the run's grace period ends, or the zero time if its name does not say.
+// due returns when the grace period of the files in the directory r ends, counted from r.started. It returns the zero
+// time if the directory's name has no grace period.
 func (r run) due() time.Time {
 	if r.gracePeriod == 0 {
 		return time.Time{}

@@ -41,12 +41,12 @@ const (
 // DefaultGracePeriod is how long files stay in the trash unless a policy says otherwise.
 const DefaultGracePeriod = 7 * 24 * time.Hour
 
-// Trash holds dead files of a table for a grace period. All files that one Trash value adds form a run, which has its
-// own directory in the trash. The contents of the trash are untrusted, like the rest of the table. The methods that
-// only read or restore are safe for concurrent use.
+// Trash holds the removed files of a table for a grace period. All files that one Trash value adds go to one new
+// subdirectory of the trash, which is called a run. The contents of the trash are untrusted, like the rest of the
+// table. The methods that only read or restore are safe for concurrent use.
 //
-// A file is moved in two steps: it is copied, and then deleted like any other dead file. Restoring copies it back. A
-// crash at any point therefore leaves each file in at least one place.
+// A file is moved in two steps: it is copied, and then the original is deleted. Restoring copies it back. A crash at
+// any point therefore leaves each file in at least one place.
 type Trash struct {
 	storage  *store.FS
 	location string // of the table
@@ -56,15 +56,15 @@ type Trash struct {
 	isVersioned bool   // the bucket keeps deleted versions; valid once run is set
 }
 
-// New returns the trash of tbl. The trash moves and restores files only in the directories in which files permits
-// deletes. New sends no request.
+// New returns the trash of tbl. files is the table's storage, and the trash moves and restores files only in the
+// directories in which that storage permits deletes. New sends no request.
 func New(files *store.FS, tbl *table.Table) *Trash {
 	return &Trash{storage: files, location: strings.TrimRight(tbl.Location(), "/")}
 }
 
 // At returns the trash in a table's location, for a caller that cannot load the table. That trash restores files only
-// to paths within location. A forged trash then gains nothing, because whoever has filled it could write there anyway.
-// At sends no request.
+// to paths within location. That makes forged contents harmless, because whoever can write to the trash could write to
+// those paths anyway. At sends no request.
 func At(files *store.FS, location string) *Trash {
 	return &Trash{storage: files.WithScope(location), location: strings.TrimRight(location, "/")}
 }
@@ -108,8 +108,8 @@ const (
 )
 
 // ChunkLen returns how many of the next n files the caller should move to the trash together, as one chunk. size
-// returns the size of file i in bytes. A chunk has at most 4,000 files, and copies at most 2 GiB. Files that a
-// versioned bucket keeps without a copy do not count toward the bytes.
+// returns the size of file i in bytes. A chunk has at most 4,000 files and, unless it is a single file, at most 2 GiB.
+// Once Add has found the bucket to be versioned, the files that need no copy do not count toward the bytes.
 //
 // For example, a chunk has 4 files of 512 MiB, or 4,000 files of 100 KiB. A file of 3 GiB forms its own chunk.
 func (t *Trash) ChunkLen(n int, size func(i int) int64) int {
@@ -214,8 +214,8 @@ func (t *Trash) Move(ctx context.Context, paths []string, gracePeriod time.Durat
 var ErrUnavailable = errors.New("no trash is possible")
 
 // Probe tests whether the trash can be used. It lists the trash and, unless readOnly is true, writes and deletes an
-// empty file there. Without a listing, files could be neither restored nor purged. Without deletes, every run would
-// copy the same files again.
+// empty file there. It tests the listing because restoring and purging need it, and the delete because every run would
+// otherwise copy the same files again. Once all of this has succeeded, later calls send no request.
 //
 // The error wraps ErrUnavailable if the store is full, or if it permanently rejects the listing or the write.
 func (t *Trash) Probe(ctx context.Context, readOnly bool) error {

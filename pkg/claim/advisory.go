@@ -22,12 +22,12 @@ type advisoryClaimer struct {
 	claimSet
 	server *pgServer
 	// automatic is true if ModeAuto selected this mode. The DSN may then name the wrong database by mistake, so Acquire
-	// also checks that the table is not claimed in another database of the server.
+	// also checks that the table's UUID, if the key has one, is not claimed in another database of the server.
 	automatic bool
 }
 
-// openAdvisory returns the Claimer for ModeAdvisory. It returns a *SetupError if the server is unsupported, is behind
-// an undeclared pooler, or has ColdFront or the bakery installed in this database.
+// openAdvisory returns the Claimer for ModeAdvisory. It returns a *SetupError if the server is unsupported, is behind a
+// connection pooler that Config.Pooler does not allow, or has ColdFront or the bakery installed in this database.
 func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 	automatic := cfg.Mode == ModeAuto
 	cfg.Mode = ModeAdvisory
@@ -42,7 +42,7 @@ func openAdvisory(ctx context.Context, cfg Config) (Claimer, error) {
 }
 
 // checkPlain returns a *SetupError if ColdFront or the bakery is installed in the database. Writers in mode auto would
-// use that lock, and an advisory lock would not exclude them.
+// then acquire their claims through that installation, and an advisory lock would not exclude them.
 func (s *pgServer) checkPlain(info serverInfo) error {
 	if !info.hasColdFront && !info.hasBakery {
 		return nil
@@ -73,8 +73,8 @@ func (a *advisoryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpti
 	})
 }
 
-// attempt opens a session, takes the locks in the order that o specifies, and returns the claim. After an error the
-// session is closed and nothing is held.
+// attempt opens a session, takes the advisory locks on the table's name and UUID in the order that o specifies, and
+// returns the claim. After an error the session is closed and nothing is held.
 func (a *advisoryClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
 	key := o.table
 	conn, err := a.server.connect(ctx)

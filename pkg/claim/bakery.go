@@ -19,9 +19,9 @@ type DeadPeer string
 
 // Dead peer policies. DeadPeerQuorum and DeadPeerWait can be mixed safely.
 const (
-	// DeadPeerQuorum skips a node whose heartbeat has not advanced for a window, provided that
-	// this node is in contact with a majority and no node of that majority can reach it. In a
-	// two-node mesh the surviving node is not a majority, so it waits.
+	// DeadPeerQuorum skips a node that has been silent for a window, provided that this node is in contact with a
+	// majority and no node of that majority can reach the silent node. In a two-node mesh the surviving node is not a
+	// majority, so it waits.
 	DeadPeerQuorum DeadPeer = "quorum"
 	// DeadPeerWait waits until the node comes back or is removed from the mesh.
 	DeadPeerWait DeadPeer = "wait"
@@ -35,9 +35,9 @@ const (
 // node. The claim itself is a row that replicates to the other nodes, the peers, which acknowledge (ack) it.
 //
 // A peer that is silent for a window may be skipped: the claim is then granted without its ack. That is safe because a
-// holder on the silent node stops in time. Half of the window is its lease, and the other half is left for a commit in
-// flight. For example, take three nodes and the default window of 20s. A writer on n1 holds the claim, and checks it
-// every 500ms. A writer on n2 is waiting.
+// holder on the silent node stops in time. The holder gives up its claim after half a window without contact with a
+// majority (its lease), and the other half is left for a commit in flight. For example, take three nodes and the
+// default window of 20s. A writer on n1 holds the claim, and checks it every 500ms. A writer on n2 is waiting.
 //
 //	0s     The network cuts n1 off. Its last contact with a majority was no later than this.
 //	9s     Verify on n1 still succeeds, because the contact was within 10s. It allows a commit until 19s.
@@ -51,8 +51,8 @@ type bakeryClaimer struct {
 	claimSet
 	server   *pgServer
 	contacts *peerTracker // when each peer was last heard from; shared by all claims
-	// pool keeps the sessions of released claims for reuse. It closes them after a third of Timing.Lease, well before
-	// the server's idle session timeout.
+	// pool keeps the sessions of released claims for reuse. It closes them after one to two thirds of Timing.Lease,
+	// before the server's idle session timeout ends them.
 	pool *sessionPool
 	// disabled holds the safety rules that are turned off. Only tests set it, to show that each rule is necessary.
 	disabled protection
@@ -71,8 +71,8 @@ const (
 	protectAgreement
 	// protectLease makes a writer give up its claim after half a window without contact with a majority.
 	protectLease
-	// protectResync lets a writer draw a ticket only after a majority has reported the number that a new ticket must
-	// exceed.
+	// protectResync lets a writer draw a ticket only after a majority of the nodes have reported the highest ticket
+	// that they have seen for the table.
 	protectResync
 	// protectInFlight keeps a lost claim in place, blocking other writers, while its commit may be in flight.
 	protectInFlight
@@ -191,12 +191,12 @@ func (b *bakeryClaimer) Acquire(ctx context.Context, key Key, opts AcquireOption
 // errTimeout is the cancellation cause when AcquireOptions.Timeout expires.
 var errTimeout = errors.New("claim timeout expired")
 
-// acquire waits for the locks in o and returns the claim. waitCtx limits the wait, and the claim's context is derived
-// from ctx.
+// acquire waits for the locks on the table's name and UUID, in the order that o specifies, and returns the claim.
+// waitCtx limits the wait, and the claim's context is derived from ctx.
 //
-// If the process or its node pauses, the lease can expire between the grant and its confirmation. acquire then queues
-// again, as it does if the server has lost the waiting session. That is safe, because the caller has not seen the claim
-// yet.
+// If the process or its node pauses, the claim can expire between its grant and the first check that it is held.
+// acquire then queues again, as it does if the server has lost the waiting session. That is safe, because the caller
+// has not seen the claim yet.
 func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	for {
 		held, err := b.attempt(ctx, waitCtx, o)
@@ -208,8 +208,9 @@ func (b *bakeryClaimer) acquire(ctx, waitCtx context.Context, o lockOrder) (*Cla
 	}
 }
 
-// attempt makes one try to acquire the locks in o, in a session that it dedicates to the claim. waitCtx limits the
-// wait, and the claim's context is derived from ctx. After an error nothing is held, and the session is closed.
+// attempt makes one try to acquire the locks on the table's name and UUID, in the order that o specifies. It uses one
+// session, which it dedicates to the claim. waitCtx limits the wait, and the claim's context is derived from ctx. After
+// an error nothing is held, and the session is closed.
 func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Claim, error) {
 	// Connecting is exempt from the timeout, so that even a short timeout can report the holder.
 	first, err := b.openSession(ctx, o.first, o.waitOptions)
@@ -248,8 +249,8 @@ func (b *bakeryClaimer) attempt(ctx, waitCtx context.Context, o lockOrder) (*Cla
 }
 
 // prepare configures a session for bakery claims, and subscribes it to the notifications that announce acknowledgments.
-// It overrides role and database defaults: a statement timeout would leave a claim behind, and a stricter isolation
-// level would read stale rows.
+// It overrides role and database defaults: a statement timeout would leave the writer's row in bakery.claims, and a
+// stricter isolation level would read stale rows.
 func (b *bakeryClaimer) prepare(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := b.server.prepareSession(ctx, conn); err != nil {
 		return err

@@ -40,8 +40,8 @@ const (
 	ownerRole  = "bakery_owner"
 )
 
-// checkPrivileges verifies that the session may call the bakery's functions, whether as a member of role or through other
-// grants. If not, it returns a *SetupError whose advice is the missing GRANT statement.
+// checkPrivileges verifies that the session may call the listed SQL functions of the bakery, whether as a member of
+// role or through other grants. If not, it returns a *SetupError whose advice is the missing GRANT statement.
 func (s *pgServer) checkPrivileges(ctx context.Context, conn *pgx.Conn, role string, functions []string) error {
 	var member, usage bool
 	err := conn.QueryRow(ctx, `SELECT coalesce(pg_has_role(to_regrole($1::text), 'USAGE'), false), has_schema_privilege('bakery', 'USAGE')`, role).

@@ -18,7 +18,8 @@ import (
 // renews the claim.
 //
 // Its methods use the protocol's terms. A peer is another node, and an ack is a peer's consent to a claim. A poke is a
-// liveness request to the peers. A hello asks the peers for their floors, the numbers that a new ticket must exceed.
+// liveness request to the peers. A hello asks each peer for its floor, the highest ticket that it has seen for the
+// table.
 type bakeryLock struct {
 	*bakeryClaimer
 	conn *pgx.Conn
@@ -27,7 +28,7 @@ type bakeryLock struct {
 
 	ticket int64 // zero before a ticket is drawn, and after it is withdrawn
 	// sent maps the number of each poke (a liveness request to the peers) to its send time. Number 0 stands for the
-	// claim itself, or for the hello that precedes it.
+	// insertion of the claim row or, before that, for the bakery.hello request.
 	sent map[int64]time.Time
 	// lastPoke is when the latest liveness request, or the claim itself, was sent to the peers.
 	lastPoke time.Time
@@ -37,15 +38,16 @@ type bakeryLock struct {
 	peers []peerView
 	// acked holds the nodes whose ack for the ticket was announced by NOTIFY.
 	acked map[int]bool
-	// hello is the ID of the latest request that asked the peers which number a new ticket must exceed.
+	// hello is the ID of the latest request that asked the peers for the highest ticket that they have seen.
 	hello int64
 	// lastReport is when OnWait was last called.
 	lastReport time.Time
-	// checkedAt is when the waiting writer last began to check whether the claim can be granted. After the grant, the
-	// lease is counted from this time.
+	// checkedAt is when the waiting writer last began to check whether the claim can be granted. A granted claim must
+	// be checked again within half a window of this time.
 	checkedAt time.Time
-	// giveWayAt is when the second lock of a claim stops waiting behind another node's claim, so that the first lock
-	// can be released. It is zero for a first lock, which waits until the timeout.
+	// giveWayAt is set if this is the second of a claim's two locks (name and UUID). It is when the writer stops
+	// waiting behind another node's claim, so that it can release the first lock. It is zero for a first lock, which
+	// waits until the timeout.
 	giveWayAt time.Time
 }
 
@@ -124,8 +126,9 @@ func (l *bakeryLock) readState(ctx context.Context, id int64, poke bool) (holdin
 	return holding, pokeID != nil, nil
 }
 
-// scanPeer scans a row of ticketStateSQL and returns the state of the node that the row describes. It stores the
-// columns about the caller's own session, which every row repeats, in pokeID, holding and pid. In a single-node mesh
+// scanPeer scans a row of ticketStateSQL and returns the state of the node that the row describes. Every row also
+// repeats three columns about the caller's own session, which scanPeer stores through the pointers: the number of the
+// liveness request just sent (or nil), whether the session holds the claim, and its backend PID. In a single-node mesh
 // the only row describes no other node, and isPeer is false.
 func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerView, isPeer bool, err error) {
 	var (
@@ -155,7 +158,8 @@ func scanPeer(rows pgx.Rows, pokeID **int64, holding *bool, pid *int64) (p peerV
 }
 
 // statementContext returns the context for one SQL statement. The context expires after Timing.Verify and ignores the
-// cancellation of ctx, because an interrupted statement would leave a claim behind.
+// cancellation of ctx, because an interrupted statement closes the session, and would leave the writer's row in
+// bakery.claims.
 func (l *bakeryLock) statementContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), l.server.cfg.Timing.Verify)
 }
@@ -209,6 +213,7 @@ func (l *bakeryLock) nodes() []int {
 
 // hasLease reports whether this writer may keep its ticket or claim. That requires contact with a majority of the nodes
 // within the last half window. Without that contact, the other nodes may soon continue without this node.
+// DeadPeerEscape waives the requirement.
 func (l *bakeryLock) hasLease() bool {
 	return l.disabled&protectLease != 0 || l.hasMajority(l.server.cfg.Window/2)
 }
@@ -241,7 +246,7 @@ func (l *bakeryLock) canSkip(p peerView) bool {
 
 // insertClaim draws a ticket, stores it in l.ticket, and inserts the claim row, which replicates to the other nodes.
 // The session must hold the advisory lock that orders this node's writers. insertClaim returns a *SetupError if the
-// mesh's window has changed since Open, because this process would measure its lease with the wrong window.
+// mesh's window has changed since Open, because this process derives from the window how long it may use a claim.
 func (l *bakeryLock) insertClaim(ctx context.Context) error {
 	sent := l.server.cfg.Now()
 	clear(l.sent)
@@ -266,8 +271,8 @@ func (l *bakeryLock) insertClaim(ctx context.Context) error {
 }
 
 // enter asks the local node to mark the claim as granted, and reports whether it did. It names the silent nodes whose
-// acknowledgment is not needed, each with the last heartbeat that was seen. The server grants nothing if such a
-// heartbeat has changed since, because that node is alive after all. After false, the caller keeps waiting.
+// acknowledgment is not needed, each with its last known heartbeat, a value that keeps changing while the node is
+// alive. The server grants nothing if such a heartbeat has changed since. After false, the caller keeps waiting.
 func (l *bakeryLock) enter(ctx context.Context) (entered bool, err error) {
 	skip := []int32{}
 	heartbeats := []string{}
@@ -292,10 +297,11 @@ func (l *bakeryLock) withdraw(ctx context.Context) error {
 }
 
 // check renews a held claim. It returns errNotHeld if this session no longer holds the claim, and errOutOfContact if no
-// majority of the nodes has responded within half a window. It also sends the liveness requests whose responses later
-// checks rely on.
+// majority of the nodes has responded within half a window (except under DeadPeerEscape). It also sends the liveness
+// requests whose responses later checks rely on.
 //
-// It leaves the row of an expired claim in place. The keeper releases the claim once no commit can be in flight.
+// After errOutOfContact, the claim row still blocks other writers. The caller releases the claim once no commit can be
+// in flight.
 func (l *bakeryLock) check(ctx context.Context) error {
 	pokeDue := l.server.cfg.Now().Sub(l.lastPoke) >= l.server.cfg.Timing.Probe/2
 	holding, _, err := l.readState(ctx, l.ticket, pokeDue)
@@ -346,8 +352,8 @@ func (l *bakeryLock) contentionCheck() contentionCheck {
 // node has acknowledged or counts as dead, and also once limit has elapsed. It returns an error if ctx is done or the
 // connection fails.
 //
-// If mayReturnAtOnce is false, it returns before limit only after at least one new notification, so that a loop does not
-// spin.
+// If mayReturnAtOnce is false, it returns before limit only after at least one new notification, so that a loop does
+// not spin.
 func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Duration, mayReturnAtOnce bool) error {
 	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -376,8 +382,9 @@ func (l *bakeryLock) waitForAcks(ctx context.Context, id int64, limit time.Durat
 // errWithdrawn means that a waiting writer's ticket was given up or deleted. The writer must draw a new ticket.
 var errWithdrawn = errors.New("the claim was withdrawn")
 
-// bakeryLease is a held bakery claim, which the keeper checks and releases through the lease interface. It lists the
-// claim's one or two locks, which share a session, in the reverse order of their acquisition.
+// bakeryLease is a held bakery claim. It implements the lease interface, through which the claim is checked and
+// released. It lists the locks on the table's name and, if known, its UUID, in the reverse order of their acquisition.
+// The locks share a session.
 type bakeryLease []*bakeryLock
 
 func (l bakeryLease) check(ctx context.Context) error {
@@ -389,13 +396,14 @@ func (l bakeryLease) check(ctx context.Context) error {
 	return nil
 }
 
-// session returns the locks' shared connection as a pgLease that is good only for idle and abandon.
+// session returns the locks' shared connection as a pgLease, to reuse that type's idle and abandon methods. The result
+// has no SQL statements, so its check and release methods must not be called.
 func (l bakeryLease) session() *pgLease { return &pgLease{server: l[0].server, conn: l[0].conn} }
 
 func (l bakeryLease) idle(ctx context.Context) error { return l.session().idle(ctx) }
 
-// abandon closes the session, which frees its advisory locks on this node. The claim rows remain until this node's next
-// claim, or a liveness request of a writer that waits on another node, deletes them.
+// abandon closes the session, which frees its advisory locks on this node. The claim rows remain until another writer,
+// on any node, needs the table, or until bakery.sweep runs. They are then deleted automatically.
 func (l bakeryLease) abandon() { l.session().abandon() }
 
 // release deletes the claim rows, frees the advisory locks and returns the session to the pool. After an error it
@@ -412,8 +420,8 @@ func (l bakeryLease) release(ctx context.Context) error {
 }
 
 // releaseSQL returns the statements, and their arguments, that release the locks and acknowledge the claims that were
-// waiting for them. Each lock is released in its own transaction. A release takes a transaction-level lock on its key
-// (the schema's gate), and a transaction that held two of those could deadlock.
+// waiting for them. Each lock is released in its own transaction. The SQL function bakery.release takes a
+// transaction-level advisory lock for its key, and a transaction that held two such locks could deadlock.
 func (l bakeryLease) releaseSQL() (sql string, args []any) {
 	var statements strings.Builder
 	for _, lock := range l {

@@ -24,12 +24,12 @@ type peerTracker struct {
 	lastContact map[int]time.Time
 }
 
-// reportKey identifies what one node, the reporter, has seen of the heartbeat of another node, the subject.
+// reportKey is the map key for what one node, the reporter, has said about the liveness of another node, the subject.
 type reportKey struct{ reporter, subject int }
 
-// heartbeatObservation records for how long a node's heartbeat has kept the same value, which is how long that node has
-// been silent. The interval runs from the arrival of the first response with that value to the send time of the latest
-// request that returned it. It therefore never overstates the silence.
+// heartbeatObservation records how long a node has been silent: how long its heartbeat, a value that keeps changing
+// while replication with the node works, has stayed the same. The interval runs from the arrival of the first response
+// with that value to the send time of the latest request that returned it. It therefore never overstates the silence.
 type heartbeatObservation struct {
 	heartbeat    string
 	since, until time.Time
@@ -63,15 +63,17 @@ func (t *peerTracker) recordResponse(peer int, sent time.Time) {
 	}
 }
 
-// recordHeartbeat records a peer's heartbeat as seen by the local node, in a query that was sent at the given time.
+// recordHeartbeat records a reading of the peer's heartbeat, a value that keeps changing while replication with the
+// peer works. sent is the send time of the query that read the value on the local node. silentFor uses these readings.
 func (t *peerTracker) recordHeartbeat(peer int, heartbeat string, sent time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.heartbeats[peer] = t.heartbeats[peer].update(heartbeat, sent, t.now())
 }
 
-// recordReport records the heartbeat of node subject as node reporter has seen it. The report is the response to a
-// request that was sent at the given time.
+// recordReport records what node reporter has seen of node subject's heartbeat, a value that keeps changing while
+// replication between the two works. sent is the send time of the request to which reporter responded. isUnreachable
+// uses these reports.
 func (t *peerTracker) recordReport(reporter, subject int, heartbeat string, sent time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,8 +81,8 @@ func (t *peerTracker) recordReport(reporter, subject int, heartbeat string, sent
 	t.reports[r] = t.reports[r].update(heartbeat, sent, t.now())
 }
 
-// silentFor returns how long the peer's heartbeat, as seen by the local node, is known not to have changed. It returns
-// zero for a peer that has not been observed.
+// silentFor returns how long the local node is known to have had no sign of life from the peer, as of the last reading.
+// The real silence may be longer. It returns zero for a peer that has not been observed.
 func (t *peerTracker) silentFor(peer int) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -109,8 +111,8 @@ func (t *peerTracker) hasMajority(peers []int, within time.Duration) bool {
 
 // isUnreachable reports whether the responsive peers agree that node is silent, rather than just cut off from the local
 // node. Every peer that has responded within the last half window must have confirmed, within that time, that it has
-// not heard from node for a whole window. The result is false if node itself has responded. It is true if no peer has
-// responded, so the caller must also check for a majority.
+// not heard from node for a whole window. The result is false if node itself has responded within that time. It is true
+// if no peer has responded, so the caller must also check for a majority.
 func (t *peerTracker) isUnreachable(node int, peers []int, window time.Duration) bool {
 	contact := t.inContact(peers, window/2)
 	t.mu.Lock()

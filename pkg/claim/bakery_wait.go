@@ -32,9 +32,9 @@ func (l *bakeryLock) wait(ctx, waitCtx context.Context) error {
 }
 
 // waitAfter acquires l as the second of a claim's two locks (the table's name and its UUID), in the session that
-// already holds first. It draws only one ticket and waits only briefly, because nothing renews first during the wait.
-// It returns errSecondLockBusy if another writer is ahead, or if the other nodes take so long that the lease of first
-// ends.
+// already holds first. It draws only one ticket and waits only briefly, because nothing renews the first lock during
+// the wait. It returns errSecondLockBusy if another writer is still ahead after o.patience, if the ticket is withdrawn,
+// or if the other nodes take half a window to acknowledge it.
 func (l *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrder) error {
 	l.pid = first.pid
 	l.peers = slices.Clone(first.peers)
@@ -52,9 +52,9 @@ func (l *bakeryLock) waitAfter(ctx context.Context, first *bakeryLock, o lockOrd
 	return l.waitError(ctx, ctx, err)
 }
 
-// waitError turns err, the result of a wait, into the error for Acquire; nil stays nil. It reports why the wait was
-// interrupted: the cancellation if ctx is done, a *HeldError if only waitCtx has timed out, and errPaused if a single
-// statement timed out.
+// waitError turns err, the result of a wait, into the error for Acquire; nil stays nil. waitCtx is ctx with the timeout
+// of Acquire. The error says why the wait was interrupted: the cancellation if ctx is done, a *HeldError if only
+// waitCtx has timed out, and errPaused if a single statement timed out.
 func (l *bakeryLock) waitError(ctx, waitCtx context.Context, err error) error {
 	switch {
 	case err == nil:
@@ -101,7 +101,8 @@ func (l *bakeryLock) lock(ctx context.Context) error {
 
 // attempt draws one ticket and waits until the other nodes have acknowledged it. It returns nil once the claim is
 // granted. errWithdrawn means that the ticket was given up, and that the caller may call attempt again.
-// errSecondLockBusy means that l is a claim's second lock and another writer is ahead.
+// errSecondLockBusy means that l is the second of a claim's two locks (name and UUID), and that another writer is
+// ahead.
 func (l *bakeryLock) attempt(ctx context.Context) error {
 	// Synchronize with a majority first, so that the ticket is higher than any ever granted.
 	if err := l.syncFloor(ctx); err != nil {
@@ -161,9 +162,9 @@ func (l *bakeryLock) tryEnter(ctx context.Context) (entered bool, err error) {
 	return l.enter(ctx)
 }
 
-// mustGiveWay reports whether l, as the second of a claim's two locks, should stop waiting so that the writer can
-// release the first. That is the case once l.giveWayAt has passed and a claim on another node is still ahead. It is
-// always false for a first lock.
+// mustGiveWay reports whether l, as the second of a claim's two locks (name and UUID), should stop waiting so that the
+// writer can release the first. That is the case once l.giveWayAt has passed and a claim on another node is still
+// ahead. It is always false for a first lock.
 func (l *bakeryLock) mustGiveWay() bool {
 	isAhead := func(p peerView) bool { return !p.acked && !l.canSkip(p) && p.blockingTicket != nil }
 	return !l.giveWayAt.IsZero() && l.server.cfg.Now().After(l.giveWayAt) && slices.ContainsFunc(l.peers, isAhead)
@@ -189,9 +190,9 @@ func (l *bakeryLock) allAcksAnnounced() bool {
 // syncFloor ensures that the next ticket of this node is higher than every ticket that has been granted for the table.
 // A node that was cut off may have missed claims, and too low a ticket would go ahead of the holder's.
 //
-// It asks every other node for its floor, the number that a new ticket must exceed, and waits until a majority has
-// responded or ctx is done. Each response raises the local floor. No request is needed if a majority was in contact
-// within a quarter of a window.
+// It asks every other node for its floor, the highest ticket that the node has seen for the table. Each response raises
+// the local floor, which a new ticket must exceed. syncFloor waits until enough nodes have responded, normally a
+// majority, or until ctx is done. No request is needed if a majority was in contact within a quarter of a window.
 func (l *bakeryLock) syncFloor(ctx context.Context) error {
 	if l.disabled&protectResync != 0 {
 		for _, node := range l.nodes() {
@@ -231,9 +232,9 @@ func (l *bakeryLock) syncFloor(ctx context.Context) error {
 	}
 }
 
-// isFloorSynced reports whether enough nodes have sent the number that a new ticket must exceed, so that a ticket may
-// be drawn. A majority must have responded within a quarter of a window. Under DeadPeerEscape, every other node must
-// instead have responded or been silent for a window.
+// isFloorSynced reports whether enough nodes have reported the highest ticket that they have seen for the table, so
+// that a higher ticket may be drawn. A majority must have responded within a quarter of a window. Under DeadPeerEscape,
+// every other node must instead have responded or been silent for a window.
 func (l *bakeryLock) isFloorSynced() bool {
 	if l.server.cfg.DeadPeer != DeadPeerEscape {
 		return l.hasMajority(l.server.cfg.Window / 4)
@@ -246,9 +247,10 @@ func (l *bakeryLock) isFloorSynced() bool {
 	return true
 }
 
-// withdrawalReason decides whether a writer that has waited this long with its ticket should give it up and draw a new
-// ticket. It returns the reason for the log, or "" to keep waiting. After half a window, a ticket is given up if a node
-// that has not acknowledged it is silent but may not be skipped, or is alive but seems to have missed the claim.
+// withdrawalReason decides whether a waiting writer should give up its ticket and draw a new one. waited is the age of
+// the ticket. It returns the reason for the log, or "" to keep waiting. After half a window, a ticket is given up if a
+// node that has not acknowledged it is in one of two states. Either the node has been silent for a window, but the
+// DeadPeer policy does not allow continuing without it. Or the node is alive, but seems to have missed the claim row.
 func (l *bakeryLock) withdrawalReason(waited time.Duration) string {
 	window := l.server.cfg.Window
 	if waited < window/2 {
@@ -281,8 +283,8 @@ func (l *bakeryLock) withdrawForRetry(ctx context.Context, reason string) error 
 	return errWithdrawn
 }
 
-// withdrawAndBackOff gives up the current ticket and sleeps for an eighth of a window, so that writers on other nodes can proceed.
-// It returns errWithdrawn, which tells the caller to draw a new ticket, or the error of the statement.
+// withdrawAndBackOff gives up the current ticket and sleeps for an eighth of a window, so that writers on other nodes
+// can proceed. It returns errWithdrawn, which tells the caller to draw a new ticket, or the error of the statement.
 func (l *bakeryLock) withdrawAndBackOff(ctx context.Context, reason string) error {
 	if err := l.withdrawForRetry(ctx, reason); !errors.Is(err, errWithdrawn) {
 		return err

@@ -31,8 +31,8 @@ type Claimer interface {
 // validatingClaimer wraps the Claimer of any mode and rejects invalid keys.
 type validatingClaimer struct{ Claimer }
 
-// Acquire implements [Claimer.Acquire]. In every mode, it reports a grant that expired before it could be confirmed as
-// a *LostError.
+// Acquire implements [Claimer.Acquire], and rejects an invalid key. If the first check of a newly granted claim times
+// out, or finds that the session has expired, it returns a *LostError.
 func (v validatingClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions) (*Claim, error) {
 	if err := key.Validate(); err != nil {
 		return nil, err
@@ -57,8 +57,8 @@ type AcquireOptions struct {
 	OnWait func(Waiting)
 	// KeepRecent keeps [Claim.IsRecent] true through a long wait or hold, for as long as a ColdFront mesh grants claims
 	// promptly. To test that, the Claimer claims and releases an unused name about once a second, over a second
-	// connection, from the start of the wait until Release. Each test writes rows to every node. KeepRecent has no
-	// effect on a single node or in other modes.
+	// connection, from the start of the wait until Release, or until the context passed to Acquire is canceled. Each
+	// test writes rows to every node. KeepRecent has no effect on a single node or in other modes.
 	KeepRecent bool
 }
 
@@ -93,15 +93,15 @@ type Claim struct {
 // Context returns a child of the context passed to Acquire. It is also canceled when the claim is
 // released, or lost (with a *LostError as the cause). Use it for all work that needs the claim.
 //
-// Canceling the parent context does not release the claim. The lease is renewed until Release, so
-// that cleanup still runs under the claim.
+// Canceling the parent context does not release the claim. The claim is renewed until Release, so that cleanup still
+// runs under the claim.
 func (c *Claim) Context() context.Context { return c.ctx }
 
 // Verify checks with PostgreSQL, or with the lock file in file mode, that the claim is still held. Call it just before
 // a commit. It returns the deadline by which the commit must finish or be abandoned.
 //
-// The deadline is one lease after the check was sent. That is Timing.Lease minus Timing.Grace in the advisory and
-// coldfront modes, half of the window in bakery mode, and Timing.FileCAS in the file and none modes.
+// The deadline is a fixed time after the check was sent. That time is Timing.Lease minus Timing.Grace in the advisory
+// and coldfront modes, half of the window in bakery mode, and Timing.FileCAS in the file and none modes.
 //
 // It returns a *LostError if the claim is lost, in which case the claim's context is canceled too. If ctx is done
 // first, it returns a wrapped context.Cause(ctx); the claim is unaffected, and Verify may be called again.
@@ -152,8 +152,9 @@ func (c *Claim) Contended(ctx context.Context) (bool, error) {
 // Release releases the claim and cancels its context. It ignores the cancellation of ctx, and is
 // bounded by Timing.Release. It is safe to call on a claim that is already released or lost.
 //
-// An error means that PostgreSQL did not confirm the release. The connection is then closed, and
-// the server frees the table no later than the end of the lease.
+// In the PostgreSQL modes, an error means that the server did not confirm the release. The connection is then closed,
+// and the server frees the table no later than Timing.Lease after the claim's last query. In file mode, the table is
+// free even after an error.
 func (c *Claim) Release(ctx context.Context) error {
 	err := c.keeper.release(ctx)
 	c.cancel(errReleased)
@@ -174,8 +175,9 @@ func (c *Claim) Mode() Mode { return c.mode }
 // for the table, such as "ice"."sales"."orders".
 func (c *Claim) Reference() string { return c.reference }
 
-// Ticket identifies this grant. It is the ticket number on a mesh, and otherwise the PID of the
-// PostgreSQL backend that holds the lock. It is empty in the file and none modes.
+// Ticket identifies this grant. It is the ticket number in bakery mode, and on a ColdFront mesh if the role may read
+// the tickets. Otherwise it is the PID of the PostgreSQL backend that holds the lock. It is empty in the file and none
+// modes.
 func (c *Claim) Ticket() string { return c.ticket }
 
 // Waited returns how long Acquire took.

@@ -49,8 +49,8 @@ type grant struct {
 	acks      *ackClock         // decides Claim.IsRecent; nil except on a ColdFront mesh
 	expires   bool              // whether the claim is revoked if it is not renewed; false for file and none
 	term      time.Duration     // how long a successful check of the claim is valid
-	// renewedAt is when the locks were last known to be valid. The first check fails if that was a whole term ago. Zero
-	// means that they are valid as of the call to adopt.
+	// renewedAt is when the locks were last known to be valid. If the claim expires and that time is term or more ago,
+	// adopt fails. Zero means that they are valid as of the call to adopt.
 	renewedAt time.Time
 }
 

@@ -104,7 +104,7 @@ func (s *pgServer) checkColdFront(ctx context.Context, conn *pgx.Conn) (serverIn
 	return info, m, err
 }
 
-// checkColdFrontPrivileges verifies that the claim function exists and that the role may call it.
+// checkColdFrontPrivileges returns a *SetupError unless ColdFront's claim function exists and the role may call it.
 func (s *pgServer) checkColdFrontPrivileges(info serverInfo) error {
 	switch {
 	case !info.hasColdFront:
@@ -188,8 +188,8 @@ func (c *coldFrontClaimer) Acquire(ctx context.Context, key Key, opts AcquireOpt
 		return nil, acquireError(ctx, key, err)
 	}
 
-	// Hand the open transaction to the keeper. The term leaves room for the grace period within the server's idle
-	// timeout. Recency matters only on a mesh, where other nodes can skip this node.
+	// Hand the open transaction to the keeper. The term leaves room for Timing.Grace within the server's idle timeout.
+	// Recency matters only on a mesh, where other nodes can skip this node.
 	g := grant{
 		key: key, mode: ModeColdFront, reference: held.refs[0], ticket: held.id(),
 		started: started, lease: held.lease(c.server, conn), expires: true, term: c.server.cfg.Timing.Lease - c.server.cfg.Timing.Grace,
@@ -210,7 +210,7 @@ type coldFrontClaim struct {
 	refs   []string
 	pid    int64 // of the backend that holds the claim
 	onMesh bool
-	// tickets holds the ticket of each reference, if this is a mesh and the role may read them.
+	// tickets holds the ticket for each name in refs, if this is a mesh and the role may read them.
 	tickets []int64
 }
 
@@ -222,9 +222,10 @@ func (c coldFrontClaim) id() string {
 	return strconv.FormatInt(c.pid, 10)
 }
 
-// lease returns the means to check and release the claim that conn holds. The check is the strongest that the role's
-// privileges allow. The release is a COMMIT that writes nothing: it only ends the transaction, which makes ColdFront
-// release the claim.
+// lease returns the pgLease that checks and releases the claim that conn holds. On a single node, the check looks for
+// ColdFront's advisory lock. On a mesh it looks for the claim's tickets or, if the role may not read them, only
+// confirms that the session is the same. The release is a COMMIT that writes nothing: it only ends the transaction,
+// which makes ColdFront release the claim.
 func (c coldFrontClaim) lease(server *pgServer, conn *pgx.Conn) *pgLease {
 	l := &pgLease{server: server, conn: conn, inTransaction: true, releaseSQL: "COMMIT"}
 	switch {
@@ -262,14 +263,15 @@ func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
 	})
 }
 
-// enter opens a transaction on conn and waits in it until ColdFront has granted the claim on each of its names for the
-// table. After an error, the result lists the names that were granted so far, and the caller must roll back to release
-// them.
+// enter opens a transaction on conn and waits in it until ColdFront has granted the claim on the table. ColdFront may
+// know the table under several spellings of its name, and enter claims each. After an error, the result lists the names
+// that were granted so far, and the caller must roll back to release them.
 func (c *coldFrontClaimer) enter(ctx context.Context, conn *pgx.Conn, key Key, opts waitOptions) (coldFrontClaim, error) {
 	s := c.server
 	var held coldFrontClaim
 
-	// The role's timeouts are disabled, because the caller limits the wait. The idle timeout cannot fire during the call.
+	// The role's timeouts are disabled, because the caller limits the wait. The idle timeout cannot fire during the
+	// call.
 	setupSQL := fmt.Sprintf(`SET TRANSACTION READ WRITE; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
 SET LOCAL idle_in_transaction_session_timeout = %d; SET LOCAL client_connection_check_interval = %d; %s %s`,
 		s.cfg.Timing.Lease.Milliseconds(), s.cfg.Timing.ConnectionCheck.Milliseconds(), keepaliveSQL("SET LOCAL"), disableTransactionTimeoutSQL(true))

@@ -18,11 +18,11 @@ const (
 // ackClock decides whether a claim on a ColdFront mesh is recent enough for a commit; see Claim.IsRecent. It is safe
 // for concurrent use.
 //
-// ColdFront grants a claim once the other nodes, the peers, have acknowledged (acked) it. But a peer skips a node that
-// has not applied its changes for 10 to 15 seconds: it grants claims without that node, which cannot see that. Acks
-// arrive in the same way as other changes. So while the nodes are connected, each grant shows that this node was
-// applying the peers' changes. No peer has then skipped this node, as long as the request and the grants follow each
-// other closely.
+// ColdFront grants a claim once the other nodes, the peers, have acknowledged (acked) it. But if a node has not applied
+// a peer's changes for 10 to 15 seconds, the peer skips that node: it grants claims without the node's ack, and the
+// node does not notice. Acks arrive in the same way as other changes. So while the nodes are connected, each grant
+// shows that this node was applying the peers' changes. No peer has then skipped this node, as long as the request and
+// the grants follow each other closely.
 //
 // The clock starts at the request. A grant restarts it, but only if the clock has run for at most maxAge. The claim is
 // recent until the clock exceeds maxAge. For example, with the default of 5s and a request at 0s:
@@ -74,9 +74,9 @@ func (a *ackClock) recordGrant() {
 	}
 }
 
-// startPings keeps the claim recent by calling ping periodically in the background. ping must request a test claim, and
-// return nil if ColdFront has granted it. The calls end when stop is called, ctx is done, or the claim is no longer
-// recent.
+// startPings keeps the claim recent by calling ping periodically in the background. ping must claim an unused name as a
+// test, and return nil if ColdFront has granted that claim. The calls end when stop is called, ctx is done, or the
+// claim is no longer recent.
 func (a *ackClock) startPings(ctx context.Context, ping func(context.Context) error) {
 	ctx, a.cancel = context.WithCancel(ctx)
 	a.pinger.Go(func() {

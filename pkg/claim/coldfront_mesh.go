@@ -44,7 +44,8 @@ SELECT coldfront._bakery_armed() IS TRUE,
 
 // inspectMesh reads whether the session's ColdFront claims cover a mesh, and what the role may see of that mesh. It
 // returns a *SetupError if the server is a node of Spock, the replication extension, but lacks ColdFront's mesh
-// settings. ColdFront would then reject every claim, and a beta would silently lock only this node.
+// settings. ColdFront would then reject every claim. A beta would instead silently lock only this node, which is
+// accepted if Spock has no other node.
 func (s *pgServer) inspectMesh(ctx context.Context, conn *pgx.Conn) (coldFrontMesh, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// referencePart matches one quoted or unquoted part of a reference such as ice.public."Events".
+// referencePart matches one quoted or unquoted part of a ColdFront table name such as ice.public."Events".
 var referencePart = regexp.MustCompile(`"(?:[^"]|"")*"|[^".]+`)
 
 // parseReference converts ColdFront's name for a table, such as ice.public."Events", into a Key with a namespace and a
@@ -35,9 +35,9 @@ func namesTable(ref string, key Key) bool {
 	return ok && sameNamespace && strings.EqualFold(named.Table, key.Table)
 }
 
-// coldFrontReferences returns the strings that ColdFront's writers claim for a table, in the order in
-// which to claim them. For a table that is not registered, it returns the string under which ColdFront
-// would register it.
+// coldFrontReferences returns the strings that ColdFront's writers claim for a table, in the order in which to claim
+// them. They are the table's names in coldfront.tiered_views. For a table that is not listed there, it returns the name
+// under which ColdFront would list it.
 //
 // ColdFront locks the string as it is stored, but DuckDB and Lakekeeper ignore the case of names, so
 // several strings can name one table. A false match only causes a wait for another table's writer.

@@ -43,7 +43,7 @@ type Config struct {
 	// Dir is the directory for lock files, on a local file system. It is required in file mode.
 	Dir string
 	// Pooler specifies whether the DSN may lead to a connection pooler. It is PoolerReject (the default) or
-	// PoolerSession.
+	// PoolerSession. In coldfront mode, a pooler is accepted with either value.
 	Pooler string
 	// Holder is the name shown to waiting writers. The default is "compactor@HOST PID". PostgreSQL
 	// modes truncate it to 51 bytes, to fit application_name together with the grant time.
@@ -54,12 +54,12 @@ type Config struct {
 	DeadPeer DeadPeer
 	// Window is the window that the mesh is expected to have in bakery mode; Open fails if the mesh stores a different
 	// value. Zero accepts any value. The window is how long a node must be silent before the other nodes may continue
-	// without it. The lease, and thus the time allowed for a commit, is half of the window.
+	// without it. Claim.Verify allows half of the window for a commit.
 	Window time.Duration
 	// Timing overrides timeouts and intervals. Zero fields use their defaults.
 	Timing Timing
-	// Now is the clock that leases are measured with; default time.Now. It must be monotonic and
-	// keep running while the process is paused.
+	// Now is the clock that measures how long a claim stays valid; default time.Now. It must be monotonic and keep
+	// running while the process is paused.
 	Now func() time.Time
 }
 
@@ -80,8 +80,8 @@ type Timing struct {
 	// Release bounds Claim.Release and the cleanup of a canceled wait; default 10s.
 	Release time.Duration
 	// Grace is how long the holder has to stop its work after the claim is lost and its context is canceled; default 0.
-	// Other writers stay blocked during that time, unless the session was terminated externally. The maximum is half of
-	// Lease, or half of the window in bakery mode.
+	// Other writers stay blocked during that time, unless the server has already ended the claim, for example because
+	// the session was terminated. The maximum is half of Lease, or half of the window in bakery mode.
 	Grace time.Duration
 	// Monitor is how often a waiter looks up the current holder; default 1s.
 	Monitor time.Duration

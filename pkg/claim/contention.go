@@ -11,7 +11,8 @@ import (
 const (
 	// contentionTimeout bounds Claim.Contended, including the time to connect.
 	contentionTimeout = 3 * time.Second
-	// observerMaxIdle is how long the connection that Claim.Contended uses stays open between calls.
+	// observerMaxIdle is how long the connection that Claim.Contended uses is kept for the next call. An unused
+	// connection is closed after one to two times this duration.
 	observerMaxIdle = 5 * time.Second
 )
 

@@ -41,12 +41,11 @@
 //	               ▼                  ▼ or lease expired
 //	          not acquired           lost
 //
-// A waiting writer blocks in PostgreSQL's first-in, first-out lock queue, with no server-side
-// timeout. It looks up the holder over short-lived connections.
-// Once the claim is held, one goroutine owns the
-// connection and checks the claim every 5s. It reads from the connection between checks to detect a
-// terminated session immediately. Released and lost are terminal: the claim's context is canceled,
-// Verify returns [ErrLost], and Release is still safe to call.
+// A waiting writer blocks in PostgreSQL's first-in, first-out lock queue, with no server-side timeout. It looks up the
+// holder over short-lived connections. Once the claim is held, one goroutine owns the connection and checks the claim
+// every 5s (more often in bakery mode). It reads from the connection between checks to detect a terminated session
+// immediately. Released and lost are terminal: the claim's context is canceled, Verify returns [ErrLost], and Release
+// is still safe to call.
 //
 // # Guarantees
 //
@@ -59,7 +58,7 @@
 //   - A writer that queued before a Release precedes the releasing writer's next Acquire. In file
 //     mode this applies only to the first waiter.
 //   - A commit that starts after Verify and finishes before its deadline is covered by the claim,
-//     unless the session is terminated externally in between.
+//     unless the connection breaks, the claim is revoked, or a check fails with a SQL error in between.
 //
 // # Failures
 //
@@ -105,11 +104,11 @@
 // that has no contact with a majority for that long loses its claim. Package
 // [compactor/pkg/claim/bakery] installs the schema and defines the protocol's terms.
 //
-// [ModeAdvisory] takes a session-level advisory lock on one PostgreSQL server. [ModeFile] locks a
-// local file with flock(2). [ModeNone] takes no lock. [ModeAuto] selects coldfront or bakery,
-// whichever is installed, and advisory on plain PostgreSQL. It fails if both are installed, if an
-// installation is unusable or in another database of the server, or if the database was removed from
-// a mesh. It requires a DSN and never selects ModeNone.
+// [ModeAdvisory] takes a session-level advisory lock on one PostgreSQL server. [ModeFile] locks a local file with
+// flock(2). [ModeNone] takes no lock. [ModeAuto] selects coldfront or bakery, whichever is installed, and advisory on
+// plain PostgreSQL. It fails if both are installed, or if an installation is unusable or in another database of the
+// server. It also fails if the database was removed from a mesh, or has Spock but neither installation. It requires a
+// DSN and never selects ModeNone.
 //
 // # Keys
 //

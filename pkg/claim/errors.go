@@ -12,8 +12,9 @@ import (
 )
 
 var (
-	// ErrHeld means that Acquire timed out because another writer holds the claim. It is safe to
-	// retry. Test for it with errors.Is.
+	// ErrHeld means that Acquire timed out, usually because another writer holds the claim. The wait may also have been
+	// for an unresponsive node, or for the claims from before a failover to expire. It is safe to retry. Test for it
+	// with errors.Is.
 	ErrHeld = errors.New("claim is held by another writer")
 	// ErrLost means that an acquired claim is no longer held. Work done under it must not be
 	// committed. Test for it with errors.Is.
@@ -26,8 +27,8 @@ var (
 	// errOutOfContact means that this node has not heard from a majority of the bakery's nodes for half a window. The
 	// claim still exists but is unsafe to use, because the other nodes may soon continue without this node.
 	errOutOfContact = errors.New("this node was out of contact with a majority")
-	// errPaused means that the claim may have expired unnoticed, as when the process was paused: no check was sent for
-	// a whole lease, or a statement of a bakery wait timed out.
+	// errPaused means that the claim may have expired unnoticed, as when the process was paused: the claim was not
+	// renewed in time, or a statement timed out during a wait in bakery mode.
 	errPaused = errors.New("this process was paused")
 )
 
@@ -36,7 +37,7 @@ type HeldError struct {
 	Key Key
 	// Reference is the string that is locked, if that is not Key.String.
 	Reference string
-	// Holder is the holder's self-reported name, or empty if unknown.
+	// Holder describes the holder for display, such as by its name and server process. It is empty if unknown.
 	Holder string
 	// HeldFor is how long the claim has been held, or zero if unknown. It is a lower bound if the
 	// holder does not report its grant time.
@@ -95,7 +96,7 @@ type SetupError struct {
 	Err error
 }
 
-// Error formats the problem, location, cause and advice on one line.
+// Error joins the problem, location, cause and advice into one message.
 func (e *SetupError) Error() string {
 	var b strings.Builder
 	b.WriteString(e.What)
@@ -117,7 +118,7 @@ func (e *SetupError) Unwrap() error { return e.Err }
 // GraceError reports that Timing.Grace is longer than a lost claim can keep other writers blocked. Open returns it
 // wrapped in a *SetupError.
 type GraceError struct {
-	// Max is the longest valid grace period.
+	// Max is the largest valid value of Timing.Grace.
 	Max time.Duration
 }
 
@@ -154,9 +155,9 @@ func acquireError(ctx context.Context, key Key, err error) error {
 	return classifyExpired(key, err)
 }
 
-// classifyExpired converts an error of Acquire into a *LostError if the session hit its idle timeout, or if the grant
-// was not confirmed in time. Both happen if the process is paused when its turn comes. It returns other errors, and
-// nil, unchanged.
+// classifyExpired converts an error of Acquire into a *LostError if the session hit its idle timeout, or if the first
+// check of the granted claim timed out. Both happen if the process is paused when its turn comes. It returns other
+// errors, and nil, unchanged.
 func classifyExpired(key Key, err error) error {
 	const idleSessionTimeout, idleInTransactionTimeout = "57P05", "25P03"
 

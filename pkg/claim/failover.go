@@ -10,8 +10,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// promotionAgeSQL returns the seconds since the server was promoted, or NULL if that is not known
-// yet. It returns no row if the server was not promoted since it started, or long ago.
+// promotionAgeSQL returns the seconds since the server was promoted, or NULL if that is not known yet. It returns no
+// row if the server has not been promoted since it started. For a role without pg_read_all_stats, it also returns no
+// row once a later checkpoint has replaced the evidence of the promotion.
 //
 // The WAL writer starts when recovery ends, but only pg_read_all_stats can see its start time. Other
 // roles use the checkpoint that follows a promotion. That checkpoint starts close to the end of the
@@ -25,9 +26,9 @@ SELECT extract(epoch FROM clock_timestamp() -
  WHERE t.timeline > 1 AND pg_last_wal_replay_lsn() IS NOT NULL
    AND (w.started IS NOT NULL OR c.timeline_id < t.timeline OR c.redo_lsn - pg_last_wal_replay_lsn() < 65536)`
 
-// awaitFormerHolders delays Acquire after a failover, until the server has been the primary for one lease (one window
-// in bakery mode). Locks do not survive a failover, so the new primary would grant the claim at once. But a holder on
-// an unresponsive former primary keeps working until its lease ends.
+// awaitFormerHolders delays Acquire after a failover, until the server has been the primary for Timing.Lease (one
+// window in bakery mode). Locks do not survive a failover, so the new primary would grant the claim at once. But a
+// holder on an unresponsive former primary can keep working for that long.
 //
 // Without a recent failover, it returns after one query. It returns a *HeldError if the timeout expires first. conn
 // must not be in a transaction.
@@ -59,9 +60,9 @@ func (s *pgServer) awaitFormerHolders(ctx context.Context, conn *pgx.Conn, key K
 	}
 }
 
-// formerLeaseRemaining returns how much longer a writer may still use a claim that the former primary granted before a
-// failover. With a lease of 30s, that is 18s on a server that was promoted 12s ago. The result is zero or negative if
-// there was no recent failover, or if the server rejects the query that would tell.
+// formerLeaseRemaining returns an upper bound on how much longer a writer may use a claim that the former primary
+// granted before a failover. With a Timing.Lease of 30s, that is 18s on a server that was promoted 12s ago. The result
+// is zero or negative if there was no recent failover, or if the server rejects the query that would tell.
 func (s *pgServer) formerLeaseRemaining(ctx context.Context, conn *pgx.Conn) (time.Duration, error) {
 	lease := s.cfg.Timing.Lease
 	if s.cfg.Mode == ModeBakery {

@@ -63,8 +63,8 @@ func (f *fileClaimer) Acquire(ctx context.Context, key Key, opts AcquireOptions)
 	return acquireLocks(f.cfg, key, opts, func(o lockOrder) (*Claim, error) { return f.attempt(ctx, o) })
 }
 
-// attempt locks the files of a claim in the order that o specifies, and returns the claim. It returns errSecondLockBusy
-// if the second file stays locked for longer than o.patience. After an error nothing is held.
+// attempt locks the lock files for the table's name and UUID in the order that o specifies, and returns the claim. It
+// returns errSecondLockBusy if the second file stays locked for longer than o.patience. After an error nothing is held.
 func (f *fileClaimer) attempt(ctx context.Context, o lockOrder) (*Claim, error) {
 	first, err := f.lock(ctx, o.first, o.AcquireOptions, o.started)
 	if err != nil {
@@ -116,9 +116,9 @@ type fileWait struct {
 	path       string    // of the lock file, which names the current holder
 }
 
-// run waits for the lock file, writes this writer's name into it, and returns it open and locked. It holds the queue
-// file during the wait, so that a holder that releases and acquires again cannot overtake this writer. It returns a
-// *HeldError if the timeout expires.
+// run waits for the lock file, writes this writer's name into it, and returns it open and locked. It first locks the
+// file queue, which marks this writer as next in line, and keeps that lock during the wait, so that a holder that
+// releases and acquires again cannot overtake this writer. It returns a *HeldError if the timeout expires.
 func (w *fileWait) run(ctx context.Context, lock, queue string) (*os.File, error) {
 	w.path = lock
 	q, err := w.pollLock(ctx, queue)

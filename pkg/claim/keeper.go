@@ -14,7 +14,7 @@ import (
 type lease interface {
 	// check returns nil if PostgreSQL or the lock file confirms that the claim is still held. After any error,
 	// including cancellation, the claim counts as lost. errOutOfContact means that the claim still blocks other writers
-	// but is unsafe to use; only release may follow it.
+	// but is unsafe to use.
 	check(ctx context.Context) error
 	// idle watches the claim between two checks. It blocks until ctx is done and returns nil. It returns an error early
 	// if it detects a loss, such as a closed connection.
@@ -33,8 +33,8 @@ type keeperConfig struct {
 	log    zerolog.Logger
 	// term is how long the claim may be used after a successful check, measured from when the check was sent.
 	term time.Duration
-	// expires is true if the claim can be revoked once it has not been renewed for a term, as in the PostgreSQL modes.
-	// It is false in the file and none modes.
+	// expires is true if the claim can be revoked when it is not renewed in time, as in the PostgreSQL modes. It is
+	// false in the file and none modes.
 	expires bool
 	// onLost is called once, with a *LostError, when the claim is lost. It cancels the claim's context.
 	onLost func(error)
@@ -45,7 +45,8 @@ type keeperConfig struct {
 // concurrently.
 //
 // The keeper must give up a claim before the server can grant it to another writer. For example, take advisory mode
-// with the defaults: a term of 30s, a probe 5s after each check, and no grace period.
+// with the defaults: a check is valid for 30s (the term), a periodic check (a probe) follows 5s after each check, and
+// Timing.Grace is zero.
 //
 //	0s     A probe succeeds. The claim is valid until 30s.
 //	2s     Verify succeeds. The claim is valid until 32s, which is also the deadline for the commit.
@@ -80,7 +81,7 @@ type keeper struct {
 	failure error
 }
 
-// request is a call of Claim.Verify or Claim.Release that is passed to the keeper's goroutine.
+// request is a call of Claim.Verify or Claim.Release that is passed to the goroutine that maintains the claim.
 type request struct {
 	release bool       // false for Verify
 	reply   chan reply // buffered, so that the keeper never waits for a caller that has given up
@@ -114,8 +115,8 @@ func startKeeper(ctx context.Context, cfg keeperConfig, l lease, renewedAt time.
 	return k, nil
 }
 
-// loop is the keeper's goroutine. It checks the claim periodically and for each call of Verify, until the claim is
-// released or lost. base is canceled only by keeper.stop.
+// loop is the goroutine that maintains a held claim. It checks the claim periodically and for each call of Verify,
+// until the claim is released or lost. base is canceled only by keeper.stop.
 func (k *keeper) loop(base context.Context) {
 	defer close(k.finished)
 	defer k.stop()
@@ -131,7 +132,7 @@ func (k *keeper) loop(base context.Context) {
 			return
 		}
 
-		// A periodic probe may use the rest of the lease. A call to Verify has its own timeout.
+		// A periodic check may take as long as the claim is still valid. A call to Verify has its own timeout.
 		limit := k.term
 		if req != nil {
 			limit = k.timing.Verify
@@ -177,8 +178,9 @@ var errNoResponse = errors.New("no response")
 // renew checks that the claim is still held, waiting at most limit, and returns the time until which the claim is now
 // valid. Any error means that the claim is lost.
 //
-// The new term starts before the check is sent. It therefore always ends before the server's own idle timeout, whatever
-// the network latency.
+// The new validity is counted from just before the check is sent. It therefore always ends before the server's own idle
+// timeout, whatever the network latency. base is the context of the keeper's goroutine, under which the query continues
+// after a timeout.
 func (k *keeper) renew(base context.Context, limit time.Duration) (time.Time, error) {
 	sent := k.now()
 	// After a whole term without a check, another writer may have held the table, whatever a query returns now.
@@ -232,8 +234,9 @@ func (k *keeper) runCheck(ctx, base context.Context) error {
 }
 
 // handleLoss ends a claim that was lost because of err. It cancels the claim's context with a *LostError, and then
-// frees the lock. If the holder may still be committing or stopping, it first waits for that. req is the call of Verify
-// that detected the loss and receives the error, or nil.
+// frees the lock. Before freeing the lock, it gives the holder Timing.Grace to stop. After a timeout or a lost
+// majority, it also waits for the deadline of a commit that may be in flight. It does not wait if PostgreSQL reports
+// that the claim is gone. req is the call of Verify that detected the loss and receives the error, or nil.
 func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	// Stop the owner's work before doing anything that could admit another writer.
 	k.failure = &LostError{Key: k.key, Reason: err.Error()}
@@ -243,9 +246,9 @@ func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 		req.reply <- reply{err: k.failure}
 	}
 
-	// A lost claim may still exist on the server. Keep blocking other writers if the owner may
-	// still be committing or shutting down. A bakery claim that only lost its majority still has
-	// a working session, so it is always released explicitly.
+	// A lost claim may still exist on the server. Keep blocking other writers while the holder uses Timing.Grace to
+	// stop, or may still be committing after a timeout. A bakery claim that only lost its majority still has a working
+	// session, so it is always released explicitly.
 	revoked := errors.Is(err, errNotHeld)
 	commitInFlight := errors.Is(err, errNoResponse) && k.now().Before(k.commitDeadline)
 	hasGracePeriod := k.timing.Grace != 0
@@ -263,10 +266,10 @@ func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	k.retainLostClaim(base)
 }
 
-// retainLostClaim keeps the lock of a lost claim until the grace period and the commit deadline have both passed, and
-// then releases it. Otherwise the next writer could load a snapshot that an in-flight commit is about to replace. A
-// call of Release ends the wait early, because the holder releases only after its commit has returned. Calls of Verify
-// fail during the wait.
+// retainLostClaim keeps the lock of a lost claim until Timing.Grace and the last deadline that Verify returned have
+// both passed, and then releases it. Otherwise the next writer could load a snapshot that an in-flight commit is about
+// to replace. A call of Release ends the wait early, because the holder releases only after its commit has returned.
+// Calls of Verify fail during the wait.
 func (k *keeper) retainLostClaim(base context.Context) {
 	due := time.NewTimer(max(k.commitDeadline.Sub(k.now()), k.timing.Grace))
 	defer due.Stop()
@@ -318,8 +321,8 @@ func (k *keeper) releaseLease(base context.Context) error {
 	return k.lease.release(ctx)
 }
 
-// errKeeperStopped means that the keeper's goroutine exited without replying to a request, because the claim was
-// already released or lost.
+// errKeeperStopped means that the goroutine that maintains a claim exited without replying to a call of Verify or
+// Release, because the claim was already released or lost.
 var errKeeperStopped = errors.New("keeper has exited")
 
 // send passes a call of Verify or Release to the keeper's goroutine and waits for the reply. It returns

@@ -19,9 +19,9 @@ const DefaultCatalogAlias = "ice"
 // whatever realm they are configured with.
 const uuidRealm = "uuid:"
 
-// Key identifies the Iceberg table to claim. Two writers exclude each other if their keys are equal
-// as strings or have the same UUID. Other writers may know only the string, so use the names that the
-// catalog returns rather than user input.
+// Key identifies the Iceberg table to claim. Two writers exclude each other if their keys are equal as strings or have
+// the same UUID. (Only the namespace and the table name count in coldfront mode.) Other writers may know only the
+// string, so use the names that the catalog returns rather than user input.
 type Key struct {
 	// Realm distinguishes tables with the same name in different warehouses that share one
 	// PostgreSQL database. It must not contain a double quote. Bakery mode requires it.
@@ -34,9 +34,9 @@ type Key struct {
 	UUID string
 }
 
-// String returns the string that is locked: the realm followed by the quoted, dot-separated
-// namespace levels and table name, for example analytics"sales"."orders". Distinct keys yield
-// distinct strings, because the realm has no quotes and quotes in names are doubled.
+// String returns the string that is locked, except in coldfront mode: the realm followed by the quoted, dot-separated
+// namespace levels and table name, for example analytics"sales"."orders". Distinct names yield distinct strings,
+// because the realm has no quotes and quotes in names are doubled.
 func (k Key) String() string {
 	return k.Realm + k.quoted()
 }

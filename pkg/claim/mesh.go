@@ -11,9 +11,9 @@ import (
 	schema "compactor/pkg/claim/bakery"
 )
 
-// Mesh administers bakery mode on one node: it lists claims, registers tables and force-releases
-// claims. It is safe for concurrent use, and each call opens its own connection. Methods return a
-// *SetupError if an operator must act; any other error means that the query failed.
+// Mesh administers bakery mode on one node: it lists claims, force-releases claims, and records which PostgreSQL
+// relation exposes an Iceberg table. It is safe for concurrent use, and each call opens its own connection. Methods
+// return a *SetupError if an operator must act; any other error means that the query failed.
 type Mesh struct{ server *pgServer }
 
 // ErrNoMesh means that OpenMesh failed because the mode or the database does not use the bakery. Test for it with
@@ -50,7 +50,8 @@ func OpenMesh(ctx context.Context, cfg Config) (*Mesh, error) {
 }
 
 // List returns the holder and the waiters of every claimed table, as this node sees them, ordered by Status.Reference.
-// Status.Key is left empty. List is read-only and requires the bakery_writer role.
+// A table that is also claimed by its UUID has a second entry for that lock. Status.Key is left empty. List is
+// read-only and requires the bakery_writer role.
 func (m *Mesh) List(ctx context.Context) (all []Status, err error) {
 	err = m.server.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		all, err = m.server.bakeryClaims(ctx, conn, "")
@@ -66,8 +67,8 @@ func (m *Mesh) Registry(ctx context.Context) ([]schema.Registration, error) {
 }
 
 // Register records on all nodes that a PostgreSQL relation belongs to the Iceberg table of held, which must be a bakery
-// claim held on this node. The claim keeps two nodes from registering different relations for one table: the
-// registration reaches every node before the next claim is granted.
+// claim held on this node. The claim keeps two nodes from registering different relations for one table: a node
+// receives the registration before it receives this node's acknowledgment of the next claim.
 //
 // Register returns false if the relation is already registered for the table, and a *SetupError if a different relation
 // is. It requires the bakery_writer role and is safe to retry.

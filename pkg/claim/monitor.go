@@ -21,8 +21,8 @@ const monitorDelay = 200 * time.Millisecond
 const finalPollTimeout = 2 * time.Second
 
 // monitor watches one wait for a claim. The waiting connection is blocked, so the monitor periodically looks up the
-// table's holder over a separate connection, and passes it to AcquireOptions.OnWait. It also aborts the wait if the
-// server no longer knows the waiting session.
+// table's holder over a separate connection, and passes it to AcquireOptions.OnWait. In the advisory and bakery modes,
+// it also aborts the wait if the server no longer knows the waiting session.
 type monitor struct {
 	wait   *pgWait
 	cancel context.CancelFunc

@@ -46,8 +46,8 @@ func networkFileSystemName(magic int64) string {
 	return ""
 }
 
-// networkFileSystem returns the name of the network file system that holds dir, or "" if dir is
-// local. FUSE counts as local only on a block device, because other backing stores are unknown.
+// networkFileSystem returns the name of the network file system that holds dir, or "" if dir is on no known network
+// file system. FUSE counts as local only on a block device, because other backing stores are unknown.
 func networkFileSystem(dir string) (string, error) {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(dir, &st); err != nil {
@@ -63,7 +63,7 @@ func networkFileSystem(dir string) (string, error) {
 	return name, nil
 }
 
-// mountType reads the type of the file system dir is on from the kernel's list of mounts.
+// mountType returns the type of the file system that holds dir, such as "fuseblk", from the kernel's list of mounts.
 func mountType(dir string) (string, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil {

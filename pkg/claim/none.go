@@ -31,7 +31,7 @@ func (n *noopClaimer) Acquire(ctx context.Context, key Key, _ AcquireOptions) (*
 	})
 }
 
-// noopLease is a lease that cannot be lost.
+// noopLease implements the lease interface for ModeNone. It holds no lock, so every check succeeds.
 type noopLease struct{}
 
 func (noopLease) check(context.Context) error   { return nil }

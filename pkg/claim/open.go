@@ -8,8 +8,8 @@ import (
 // authentication and grants, and to detect a standby or pooler. It acquires no claim and leaves no
 // connection open.
 //
-// It returns a *SetupError if an operator must act. Any other error means that PostgreSQL was
-// unreachable or ctx was canceled, and a retry may succeed.
+// It returns a *SetupError if an operator must act. Any other error means that PostgreSQL was unreachable, a query
+// failed or ctx was canceled, and a retry may succeed.
 func Open(ctx context.Context, cfg Config) (Claimer, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {

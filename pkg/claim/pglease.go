@@ -9,7 +9,7 @@ import (
 )
 
 // pgLease is a held claim that lasts as long as one PostgreSQL session or transaction. It implements the lease
-// interface, through which the keeper checks and releases the claim, with the statements that the mode supplies.
+// interface: it checks and releases the claim with SQL statements that the mode supplies.
 type pgLease struct {
 	server *pgServer
 	conn   *pgx.Conn
@@ -62,7 +62,8 @@ func (l *pgLease) release(ctx context.Context) error {
 }
 
 // abandon drops the connection of a lost claim. It closes the socket without a Terminate message, because the server
-// may be unresponsive. The server frees the lock when it notices the disconnect or the lease ends.
+// may be unresponsive. The server frees the lock when it notices the disconnect, or when the session has been idle for
+// Timing.Lease.
 func (l *pgLease) abandon() {
 	err := l.conn.PgConn().Conn().Close()
 	ctx, cancel := context.WithCancel(context.Background())

@@ -34,7 +34,7 @@ type waitState struct {
 	// queued is true once the waiting session appears in the queue. Earlier states are not passed to OnWait.
 	queued bool
 	// missing is true if the waiting session is neither in the queue nor the holder, so the server may have lost it.
-	// Only modes that can safely restart a wait set it.
+	// Only the advisory and bakery modes set it, because they can safely restart a wait.
 	missing bool
 }
 

@@ -21,7 +21,8 @@ import (
 const (
 	// applicationNameBytes is how much of application_name PostgreSQL keeps.
 	applicationNameBytes = 63
-	// grantTimeSuffixBytes is the length of the grant time suffix: " +" and ten digits.
+	// grantTimeSuffixBytes is the length of the grant time that a holder appends to its application_name: " +" and ten
+	// digits of Unix seconds.
 	grantTimeSuffixBytes = 12
 	// minServerVersion is the oldest tested version with all the session timeouts that claims need.
 	minServerVersion = 150000
@@ -59,7 +60,7 @@ type serverInfo struct {
 }
 
 // newServer returns a pgServer for cfg.DSN without connecting. Its only I/O is reading password and certificate files.
-// It returns a *SetupError if the DSN or the grace period is invalid.
+// It returns a *SetupError if the DSN is invalid or Timing.Grace is too long.
 func newServer(cfg Config) (*pgServer, error) {
 	if err := cfg.checkGrace(); err != nil {
 		return nil, err
@@ -94,8 +95,8 @@ func newServer(cfg Config) (*pgServer, error) {
 }
 
 // checkGrace returns a *SetupError if Timing.Grace is longer than a lost claim can keep other writers blocked: half of
-// the lease, or half of the window in bakery mode. It accepts any value in ModeAuto, and in ModeBakery while the window
-// is unknown. Open checks again once the mode and the window are known.
+// Timing.Lease, or half of the window in bakery mode. It accepts any value in ModeAuto, and in ModeBakery while the
+// window is unknown. Open checks again once the mode and the window are known.
 func (c Config) checkGrace() error {
 	maxGrace := c.Timing.Lease / 2
 	if c.Mode == ModeBakery {
@@ -172,8 +173,9 @@ func setupAdvice(err error) string {
 	return ""
 }
 
-// inspectSQL returns the server's version and role, which locks are installed, and whether the role may use ColdFront;
-// see serverInfo. It reads only public system catalogs, so it reports a missing grant instead of failing.
+// inspectSQL returns the server's version, whether it is a standby, whether ColdFront, the bakery or Spock is
+// installed, and whether the session's role may use ColdFront; see serverInfo. It reads only public system catalogs, so
+// it reports a missing grant instead of failing.
 const inspectSQL = `
 SELECT current_setting('server_version_num')::int, pg_backend_pid()::bigint, pg_is_in_recovery(),
        coalesce(c.found, false), coalesce(c.may_use, false), coalesce(c.may_execute, false),
@@ -187,7 +189,8 @@ SELECT current_setting('server_version_num')::int, pg_backend_pid()::bigint, pg_
               WHERE n.nspname = 'coldfront' AND p.proname = '_claim_iceberg_external'
                 AND p.pronargs = 1 AND p.proargtypes[0] = 'text'::regtype) AS c ON true`
 
-// inspect reads, within Timing.Connect, what kind of server conn has reached and which locks are installed there.
+// inspect reads, within Timing.Connect, what kind of server conn has reached and whether ColdFront, the bakery or Spock
+// is installed there.
 func (s *pgServer) inspect(ctx context.Context, conn *pgx.Conn) (serverInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timing.Connect)
 	defer cancel()
@@ -235,8 +238,8 @@ func (s *pgServer) checkSupported(info serverInfo) error {
 // prepareSession configures a session for a session-level lock. It repeats the server checks,
 // because the DSN may resolve to a different server than it did in Open.
 //
-// The session becomes a lease: the server terminates it once the client has been idle for Timing.Lease.
-// Role and database timeouts that could end it earlier are disabled.
+// The server will terminate the session, and so free its locks, once the client has been idle for Timing.Lease. Role
+// and database timeouts that could end it earlier are disabled.
 func (s *pgServer) prepareSession(ctx context.Context, conn *pgx.Conn) (info serverInfo, err error) {
 	err = s.withTransaction(ctx, conn, func(ctx context.Context, conn *pgx.Conn) error {
 		if info, err = s.inspect(ctx, conn); err != nil {

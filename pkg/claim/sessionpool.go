@@ -12,7 +12,7 @@ import (
 // sessions hold no lock or claim. It is safe for concurrent use.
 type sessionPool struct {
 	server *pgServer
-	// maxIdle is how long an unused session is kept before it is closed.
+	// maxIdle is how long an unused session is kept at least. It is closed within twice that time.
 	maxIdle time.Duration
 
 	mu     sync.Mutex

@@ -36,7 +36,8 @@ type Contender struct {
 	Name string `json:"name,omitempty"`
 	// Role is the writer's PostgreSQL role, if any.
 	Role string `json:"role,omitempty"`
-	// PID is the writer's backend PID, or 0 if it is unknown or on another node.
+	// PID is the writer's backend PID on its own node, or 0 if it is unknown, as for a ColdFront writer on another
+	// node.
 	PID int64 `json:"server_process,omitempty"`
 	// Node is the writer's mesh node, if any.
 	Node string `json:"node,omitempty"`
@@ -48,12 +49,12 @@ type Contender struct {
 	IsLowerBound bool `json:"at_least,omitempty"`
 	// Detail is a human-readable note, such as which acks are missing.
 	Detail string `json:"detail,omitempty"`
-	// MissingAcks lists the nodes that have not acknowledged the claim, in bakery mode only. For a
-	// holder, these are the nodes that it skipped.
+	// MissingAcks lists the nodes that have not acknowledged the claim, in bakery mode only. For a holder, these are
+	// normally the nodes that were silent, so that the claim was granted without them.
 	MissingAcks []MissingAck `json:"missing_acks,omitempty"`
 }
 
-// MissingAck is an acknowledgment that has not arrived.
+// MissingAck names a node of the bakery whose acknowledgment of a claim has not arrived, and says why.
 type MissingAck struct {
 	Node string `json:"node"`
 	// Reason is the human-readable reason.

@@ -17,7 +17,7 @@ const otherKeyMessage = "another writer holds this table under a different key; 
 
 // uuidPatience is how long a writer that holds the lock on a table's name waits for the lock on its UUID, before it
 // releases the name. It exceeds the bakery's poll interval of at most 100ms. So if a writer on another node holds only
-// the UUID and needs the name, that writer gives way first.
+// the UUID and needs the name, that writer notices the conflict first and releases the UUID.
 const uuidPatience = 250 * time.Millisecond
 
 // errSecondLockBusy means that a writer got one of a table's two locks (name and UUID), but not the other in time. The
@@ -82,9 +82,9 @@ func acquireLocks(cfg Config, key Key, opts AcquireOptions, attempt func(lockOrd
 	}
 }
 
-// lockSecond takes the advisory lock for o.second in the session that already holds the claim's first lock. It returns
-// errSecondLockBusy if the lock is not free within o.patience. The server measures that time, so that network latency
-// does not count. After an error the caller must discard the session.
+// lockSecond takes the second of a claim's two advisory locks (on the table's name and UUID), o.second, in the session
+// that already holds the first. It returns errSecondLockBusy if the lock is not free within o.patience. The server
+// measures that time, so that network latency does not count. After an error the caller must discard the session.
 func (s *pgServer) lockSecond(ctx context.Context, conn *pgx.Conn, lock lockKey, o lockOrder) error {
 	const lockNotAvailable = "55P03"
 	sql := fmt.Sprintf("SELECT WHERE pg_try_advisory_lock(%s)", lock)

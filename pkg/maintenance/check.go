@@ -31,7 +31,7 @@ type CheckOptions struct {
 
 // CheckReport is the result of [Maintainer.Check].
 type CheckReport struct {
-	Tables []CheckResult // including the tables that could not be checked because of an error
+	Tables []CheckResult // includes the tables whose check failed, but not those that Check skipped
 
 	raw *report.Checks
 }
@@ -54,9 +54,12 @@ type Finding struct {
 	Fix      string // what the repair did, or what an operator can do
 }
 
-// Check looks for missing and corrupt files and for wrong metadata. It only reads, and acquires no claim. The error
-// wraps ErrBroken if a table is broken, and otherwise ErrPartial if files could not be checked. The report is valid
-// even with an error.
+// Check looks for missing and corrupt files and for wrong metadata. It only reads, and acquires no claim. It returns
+// the most severe error of any table: ErrBroken for a broken table, the error of a table whose check failed, or
+// ErrPartial if only some files could not be checked. The report is valid even with an error.
+//
+// A table that only a glob or All selects is skipped if it has been dropped, or if a limitation such as encryption
+// prevents its check.
 func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (_ CheckReport, err error) {
 	defer markStopped(ctx, &err)
 	r, err := m.newRun()

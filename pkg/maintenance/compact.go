@@ -48,7 +48,8 @@ type CompactOptions struct {
 	// MaxFiles limits the number of data files that the compaction reads as input. The remaining files are deferred;
 	// see [CompactResult.FilesLeft]. The default is no limit.
 	MaxFiles int `key:"defaults.compact.max_files_to_rewrite"`
-	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB.
+	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB. Unless Config.MaxHold is [Zero],
+	// groups are usually much smaller, to keep rounds short.
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
 	// RewriteAll makes every data file a candidate, whatever its size, so each call rewrites the files again. It is the
 	// only option that moves files into a finer partition spec, such as hour(ts) after day(ts).
@@ -67,8 +68,9 @@ type CompactOptions struct {
 	ClusterBy string `key:"defaults.compact.cluster_by"`
 
 	// ClaimScope decides when the claim is held. With "work", the default, it is held during the rewrite and the
-	// commit. With "commit", it is held only for the commit, so other writers do not wait for the rewrite. A file group
-	// that they change concurrently may then have to be rewritten again, or be skipped.
+	// commit, unless the round yields (see Config.MaxHold). With "commit", it is held only for the commit, so other
+	// writers do not wait for the rewrite. A file group that they change concurrently may then have to be rewritten
+	// again, or be skipped.
 	ClaimScope string `key:"defaults.compact.claim_scope"`
 	// Verify compares the values of all rows before each commit, in addition to their number. It also checks the
 	// bounds, counts, page indexes and Bloom filters of the outputs.
@@ -135,9 +137,9 @@ func newCompactResult(s result.Step) CompactResult {
 	return out
 }
 
-// Compact merges a table's small data files, applies deletes and merges delete files. Each round makes one commit,
-// after checking that the input rows minus the deleted rows equal the output rows. The replaced files remain until
-// their snapshots expire.
+// Compact merges a table's small data files, applies deletes and merges delete files. Each round makes at most one
+// commit, after checking that the input rows minus the deleted rows equal the output rows. The replaced files remain
+// until their snapshots expire.
 //
 // The error wraps ErrPartial if some files were skipped or failed, and ErrSkipped if all were skipped.
 func (m *Maintainer) Compact(ctx context.Context, ident table.Identifier, o CompactOptions) (CompactResult, error) {
@@ -319,8 +321,8 @@ func (compactOp) Recurrence(t runner.Target) runner.Recurrence {
 	}
 }
 
-// cheapEntries is the number of manifest entries that a run reads rather than skips, because reading so few costs less
-// than the run's commit. FindCold records no cold manifests for a table with at most this many files.
+// cheapEntries is a number of manifest entries that is too small to be worth skipping, because reading them costs less
+// than a run's commit. For a table with at most this many files, FindCold lists no manifests for later runs to skip.
 const cheapEntries = 1000
 
 // FindCold returns the table's cold manifests, after a scheduled compaction has finished with the result rep. A

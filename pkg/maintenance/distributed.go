@@ -101,8 +101,9 @@ func (m *Maintainer) Tasks(ctx context.Context, ident table.Identifier, o Compac
 // the results for [Maintainer.Publish]. Work neither acquires the claim nor commits, so it can safely run anywhere, be
 // killed, or run twice. Outputs that are never published become orphan files.
 //
-// done is called once per task, never concurrently. The failure of a task is reported in its result, and is not an
-// error of Work. Work returns the first error from done, or an error if a table does not load or ctx has ended.
+// done is called once per task, never concurrently, unless an error ends Work early. The failure of a task is reported
+// in its result, and is not an error of Work. Work returns the first error from done, or an error if a table does not
+// load or ctx has ended.
 func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResult) error) (err error) {
 	defer markStopped(ctx, &err)
 	if done == nil {

@@ -5,7 +5,9 @@
 //
 // This program does what "compactor run --all" does:
 //
-//	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{URI: "https://catalog.example.com", Warehouse: "lake"})
+//	cat, err := maintenance.OpenCatalog(ctx, maintenance.CatalogConfig{
+//		URI: "https://catalog.example.com", Warehouse: "lake",
+//	})
 //	if err != nil {
 //		return err
 //	}

@@ -102,9 +102,9 @@ func newExpireResult(s result.Step) ExpireResult {
 	return out
 }
 
-// Expire removes old snapshots and refs from a table's metadata in one commit under the table's
-// claim. After releasing the claim, it moves the files that only those snapshots referenced to the trash, and deletes
-// the files of the trash whose grace period has ended.
+// Expire removes old snapshots and refs from a table's metadata in one commit under the table's claim. After releasing
+// the claim, it removes the files that only those snapshots referenced, by default to the trash. It also deletes the
+// files of the trash whose grace period has ended.
 //
 // A crash before the commit changes nothing. A crash after it leaves unreachable files, which the next call deletes.
 // No file is deleted if the commit outcome is unknown, or if the commit dropped a concurrently created ref.

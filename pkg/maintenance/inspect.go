@@ -160,10 +160,10 @@ type inspector struct {
 	opts   InspectOptions
 }
 
-// inspectConcurrently inspects the tables, and returns a health and an error for each, in the order of idents. It first
-// inspects several tables at a time, each with a part of the memory budget. Tables that are too large for their part
-// are inspected afterward, one at a time, with the whole budget. If ctx ends, the remaining tables have neither a
-// health nor an error.
+// inspectConcurrently inspects the tables, and returns an inspect.Health and an error for each, in the order of idents.
+// It first inspects several tables at a time, each with a part of the memory budget. Tables that are too large for
+// their part are inspected afterward, one at a time, with the whole budget. If ctx ends, the remaining tables get the
+// zero value and no error.
 func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
 	healths := make([]inspect.Health, len(idents))
 	errs := make([]error, len(idents))

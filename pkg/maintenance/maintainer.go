@@ -48,14 +48,15 @@ type Config struct {
 	// same name in different catalogs apart. The default is derived from CatalogConfig.Warehouse, or else
 	// CatalogConfig.Name.
 	Realm string `key:"claim.realm"`
-	// ClaimTimeout is how long to wait for a claim. The default is 10 minutes, and [Zero] waits forever.
+	// ClaimTimeout is how long to wait for a claim. The default is 10 minutes, and [Zero] sets no limit. MaxDuration
+	// can shorten the wait.
 	ClaimTimeout time.Duration `key:"claim.timeout"`
 	// MaxHold is how long a round may hold the claim before it yields to a waiting writer. That writer therefore waits
-	// at most MaxHold, plus the time of one commit. The default is 15 seconds, and [Zero] keeps the claim throughout a
-	// step.
+	// for about MaxHold at most, plus the time of one commit. The default is 15 seconds, and [Zero] keeps the claim
+	// throughout a round. With ColdFront's claim, a round that is still working yields without waiting for MaxHold.
 	MaxHold time.Duration `key:"claim.max_hold"`
-	// MaxRounds limits the number of rounds, and therefore of commits, of one step on one table. The default is no
-	// limit.
+	// MaxRounds limits the number of rounds of one compaction, manifest rewrite or orphan removal on one table. The
+	// default is no limit.
 	MaxRounds int `key:"claim.max_rounds"`
 
 	// The remaining limits apply to each method call separately. Concurrent calls do not share them.
@@ -67,9 +68,11 @@ type Config struct {
 	// A budget below 512 MiB also lowers the limit on concurrent object store requests. That affects all Maintainers of
 	// the same Catalog.
 	Memory int64
-	// ParallelTables is the number of tables that are maintained concurrently. The default is 1.
+	// ParallelTables is the number of tables that are maintained concurrently, as far as Memory permits. The default is
+	// 1.
 	ParallelTables int
-	// ParallelGroups is the number of a table's file groups that are rewritten concurrently. The default is GOMAXPROCS.
+	// ParallelGroups is the number of a table's file groups that are rewritten concurrently, as far as Memory permits.
+	// The default is GOMAXPROCS.
 	ParallelGroups int
 	// MaxDuration is the time after which a call starts no further table. A table that has already started still gets
 	// one round of each remaining step, so the call can take longer than MaxDuration. The default is no limit.
@@ -190,7 +193,7 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Repo
 //
 // Unlike Run, Apply runs a step even if the policy does not enable it, and returns an error for a step that does not
 // apply to a table. With Tables.All, however, a step still skips the tables that disable it in their properties or in
-// the tables section of Config.YAML.
+// the tables section of Config.YAML. A table that is disabled altogether is changed only by a repair or a restore.
 //
 // Repairing, restoring and a sharded compaction require tables to be the name of exactly one table.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
@@ -265,9 +268,9 @@ func (m *Maintainer) applyOne(ctx context.Context, ident table.Identifier, step 
 	return last, err
 }
 
-// markStopped makes *err wrap ErrStopped if ctx has ended and *err has no class yet, such as ErrInvalid or ErrConflict.
-// The public methods defer it, so that callers also get ErrStopped for a cancellation outside of a step, such as while
-// tables are listed. A nil *err stays nil.
+// markStopped makes *err wrap ErrStopped if ctx has ended, unless *err already wraps one of this package's errors, such
+// as ErrInvalid or ErrConflict. The public methods defer it, so that callers also get ErrStopped for a cancellation
+// outside of a step, such as while tables are listed. A nil *err stays nil.
 func markStopped(ctx context.Context, err *error) {
 	if *err = outcome.WithCancelCause(ctx, *err); ctx.Err() != nil && outcome.IsUnclassified(*err) {
 		*err = outcome.Mark(ErrStopped, *err)

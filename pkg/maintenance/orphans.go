@@ -152,9 +152,9 @@ func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 }
 
 // Recurrence tells a scheduled run how often to search for orphans. A search reads the table's history and lists all of
-// its files, so the hint lets runs skip it for up to a third of the minimum orphan age, even if the table changes. An
-// orphan therefore stays at most a third longer than its minimum age. A change of the step's settings or of gc.enabled
-// causes a search at once.
+// its files, so the hint lets runs skip it for up to a third of the minimum orphan age, even if the table changes.
+// Skipping therefore delays the removal of an orphan by at most that time. A change of the step's settings or of
+// gc.enabled causes a search at once.
 func (orphansOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{
 		Settings: []any{t.Policy.Orphans, t.Table.Properties()["gc.enabled"]},

@@ -54,9 +54,9 @@ func newRestoreResult(s result.Step) RestoreResult {
 	return out
 }
 
-// Restore copies files from the table's trash back to their paths. It skips a path at which a file exists,
-// and writes only inside the table's directories. It takes no claim and commits nothing, and the trash keeps
-// its copies until their grace period ends.
+// Restore copies files from the table's trash back to their paths. It skips a path at which a file exists, and writes
+// only inside the table's directories and the additional ones that [RestoreOptions.Locations] describes. It takes no
+// claim and commits nothing, and the trash keeps its copies until their grace period ends.
 //
 // The error wraps ErrPartial if some files could not be restored.
 func (m *Maintainer) Restore(ctx context.Context, ident table.Identifier, o RestoreOptions) (RestoreResult, error) {

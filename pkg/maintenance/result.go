@@ -15,8 +15,10 @@ import (
 
 // Report is the result of [Maintainer.Run] or [Maintainer.Apply].
 type Report struct {
-	RunID  string        // identifies the run; the summaries of its snapshots record the same ID
-	Tables []TableResult // one per selected table, in the order in which they were selected
+	RunID string // identifies the run; the summaries of its snapshots record the same ID
+	// Tables has one result per selected table, in the order in which they were selected. A failed result follows for
+	// each namespace that could not be listed, under a name such as "sales.*".
+	Tables []TableResult
 
 	raw *runner.Report
 }
@@ -147,8 +149,8 @@ const (
 var (
 	// ErrInvalid means that an option, a table property or the setup of a server is invalid.
 	ErrInvalid = outcome.ErrUsage
-	// ErrConflict means that the commit conflicted although the claim was held, so some writer does not
-	// use the claim.
+	// ErrConflict means that the step gave up after its commit conflicted with another. If a claim was held, some
+	// writer does not use it.
 	ErrConflict = outcome.ErrConflict
 	// ErrAmbiguous means that the commit may or may not have been applied. Its files are kept.
 	ErrAmbiguous = outcome.ErrAmbiguous

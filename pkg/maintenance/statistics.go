@@ -88,8 +88,8 @@ func (op statisticsOp) Run(ctx context.Context, t runner.Target) (result.Step, e
 	return explained(t, rep, err)
 }
 
-// Recurrence lets a scheduled run skip the statistics of an unchanged table until the step's settings change. Time
-// alone creates no work for this step.
+// Recurrence tells a scheduled run when it must plan the statistics of an unchanged table again, instead of letting the
+// hint skip the step: after a change of the step's settings. Time alone creates no work for this step.
 func (statisticsOp) Recurrence(t runner.Target) runner.Recurrence {
 	return runner.Recurrence{Settings: t.Policy.Statistics}
 }

@@ -79,7 +79,8 @@ func rewriteConfig(t runner.Target) commit.Config {
 }
 
 // explained takes the result and the error with which a step has ended, and adds the sentence that tells an operator
-// what happened. The sentence becomes the result's Reason, and is prepended to a non-nil error.
+// what happened. The sentence becomes the result's Reason, and is prepended to a non-nil error unless the step was
+// interrupted.
 func explained(t runner.Target, rep result.Step, err error) (result.Step, error) {
 	err = report.Explain(&rep, tablename.Of(t.Table), err)
 	return rep, err

@@ -12,7 +12,7 @@
 // If the catalog reports a conflict, reload the table, call [Result.Rebase], and stage again. If the outcome
 // of a commit is unknown, do not call [Result.Discard]: the table may reference the files.
 //
-// Input files are never deleted. A plan for a table that was just compacted has no groups.
+// Input files are never deleted. Without Options.RewriteAll, a plan for a table that was just compacted has no groups.
 //
 // # Differences from the command
 //

@@ -14,9 +14,9 @@ import (
 )
 
 // adopt returns a copy of the caller's table that works around two defects of iceberg-go, so that the table is read as
-// the compactor command would read it. The copy has the exact column defaults, for which adopt may read the metadata
-// file again. It also takes local file URIs literally, as Iceberg Java does; see localFiles. The copy has no catalog,
-// so it cannot commit.
+// the compactor command would read it. The copy has the column defaults exactly as the metadata file states them, for
+// which adopt may read that file again. The copy also takes local file URIs literally, as Iceberg Java does; see
+// localFiles. The copy has no catalog, so it cannot commit.
 func adopt(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 	open := func(ctx context.Context) (iceio.IO, error) {
 		files, err := tbl.FS(ctx)

@@ -15,7 +15,8 @@ import (
 	"compactor/internal/tablename"
 )
 
-// CopyFix tells the operator what to do about a table for which MetadataIsOutsideLocation is true.
+// CopyFix tells the operator what to do about a table that seems to be a copy of another table's directory, because its
+// metadata file is outside its location. See MetadataIsOutsideLocation.
 const CopyFix = "to relocate a table, use Spark's rewrite_table_path and register its result; " +
 	"only if there is no original, which maintenance would then destroy, set the table property write.metadata.path to the metadata file's directory"
 
@@ -30,10 +31,10 @@ func MetadataIsOutsideLocation(file, location string, properties map[string]stri
 // metadata file is outside its location. The paths in a copy still name the original, so every step would write to and
 // delete from the original.
 //
-// Another engine's first commit to the copy puts the next metadata file in the original's location, which hides that
-// sign. If deletes is true, because the step is about to delete files, the metadata log is therefore examined too. A
-// table that has merely moved passes: each of its old versions is inside the location that this version specifies,
-// whereas a copied version is outside.
+// Another engine's first commit to the copy puts the next metadata file in the original's location, so the copy is no
+// longer recognized that way. If deletes is true, because the step is about to delete files, the files in the metadata
+// log are therefore examined too. A table that has merely moved passes, because each of its old metadata files is
+// inside the old location, which the file itself specifies.
 func rejectCopy(tbl *table.Table, files *store.FS, deletes bool) error {
 	isOutside := func(file string) bool { return MetadataIsOutsideLocation(file, tbl.Location(), tbl.Properties()) }
 	copyError := func(file string) error {

@@ -21,12 +21,12 @@ import (
 	"compactor/internal/tablename"
 )
 
-// Limits of a search with the scope Nearest. Requests are estimated, because the catalog client hides pages and
-// retries.
+// Limits of a search of the catalog for tables that share files, if its scope is Nearest. The number of requests is
+// estimated, because the catalog client hides pages and retries.
 //
 // For example, if the listings take 40 of the 240 requests, 200 are left. They cover 200 tables of a REST catalog, or
 // 100 of a metastore, where a table takes two requests. If 150 tables are still to be loaded, the search loads all of
-// them from the REST catalog, but only the nearest 80 from the metastore.
+// them from the REST catalog, but from the metastore only the 80 that are most likely to share files.
 const (
 	searchRequests  = 240 // for listing and loading tables
 	listingRequests = 140 // the part of searchRequests that listings may use
@@ -43,9 +43,9 @@ const (
 	searchConcurrency = 4
 )
 
-// Index caches the names of a catalog's tables and where each stores its files, so that the searches of one run load
-// each table only once. It never refreshes, so use one per run. The zero value is ready to use, and it is safe for
-// concurrent use.
+// Index caches the names of a catalog's tables and where each stores its files, so that the searches for tables that
+// share files need not load a table again within a run. It never refreshes, so use one per run. The zero value is ready
+// to use, and it is safe for concurrent use.
 type Index struct {
 	mu       sync.Mutex
 	entries  map[string]*entry // by table name
@@ -81,7 +81,7 @@ func (e *entry) name() string { return tablename.String(e.ident) }
 // isPending reports whether the table is known only by name, because no attempt to load it has finished.
 func (e *entry) isPending() bool { return e.directories == nil && e.err == nil }
 
-// Add records a table that the caller has loaded, so that searches need not load it again.
+// Add records a table that the caller has loaded, so that searches for tables that share files need not load it again.
 func (idx *Index) Add(tbl *table.Table) {
 	idx.lock()
 	defer idx.mu.Unlock()
@@ -116,9 +116,9 @@ func (idx *Index) addName(ident table.Identifier) {
 }
 
 // search lists and loads as much of the catalog as scope allows, starting with the tables that are most likely to share
-// files with the table own. It returns all other tables that the index then knows, but leaves SecondName, Doubt and
-// Gaps for Index.Search to fill in. A failed request is recorded in the result. search returns an error only if ctx
-// ends.
+// files with the table own. It returns all other tables that the index then knows. Index.Search evaluates them, and
+// fills in the exported fields of the result. A failed request is recorded in the result. search returns an error only
+// if ctx ends.
 func (idx *Index) search(ctx context.Context, cat Catalog, own table.Identifier, scope Scope) (*Neighbors, error) {
 	idx.lock()
 	defer idx.mu.Unlock()

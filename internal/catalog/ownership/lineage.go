@@ -21,9 +21,9 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// commitRaceWindow is how much later than the winner of a commit race the loser may have written its metadata file,
-// clock skew included. A write that precedes a metadata file by less than this may therefore be the reason why that
-// file's commit failed.
+// commitRaceWindow is how much later than the winner of a commit race the loser is assumed to have written its metadata
+// file at most, clock skew included. If the catalog has a commit that is up to this much older than an unexplained
+// metadata file, that file may be a commit that lost against it.
 const commitRaceWindow = 10 * time.Minute
 
 // hadoopMetadataName matches vN.metadata.json and its compressed forms.
@@ -75,8 +75,9 @@ type metadataLineage struct {
 	hasAbandonedOutputs bool // see Verdict.HasAbandonedOutputs
 }
 
-// newMetadataLineage returns a lineage for those metadata files in listed that are neither tbl's current file nor in
-// its metadata log. listed may include files of other tables. Call resolve to classify the files.
+// newMetadataLineage prepares to classify, as old versions, failed commits or commits through another catalog entry,
+// those metadata files in listed that are neither tbl's current file nor in its metadata log. listed may include files
+// of other tables. Call resolve to do the work.
 func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object, versionHints versionHintSet) *metadataLineage {
 	logged := map[uint64]bool{}
 	for _, location := range append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()) {
@@ -92,9 +93,10 @@ func newMetadataLineage(tbl *table.Table, files *store.FS, listed []store.Object
 	}
 }
 
-// resolve classifies the metadata files that are not in the table's log, and fills in l.obsolete and l.unresolved. It
-// ignores the files of other tables. It returns ErrSkipped if a file proves a commit through another catalog entry. If
-// there are files to classify, it first replaces l.tbl with the result of reload.
+// resolve classifies the metadata files that are in storage but not in the table's metadata log. Old versions and
+// failed commits go to l.obsolete, and files that another catalog entry may be using go to l.unresolved. It ignores the
+// files of other tables. It returns ErrSkipped if a file proves a commit through another catalog entry. If there are
+// files to classify, it first replaces l.tbl with the result of reload.
 func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Context) (*table.Table, error)) error {
 	if len(l.unlogged) == 0 {
 		return nil
@@ -155,7 +157,8 @@ func (l *metadataLineage) resolve(ctx context.Context, reload func(context.Conte
 // available file of the log, then the oldest file of that file's log, and so on. It stops once every file to classify
 // is an ancestor, or no older log is available.
 //
-// A version older than sinceMs, in Unix milliseconds, is requested only if it is among the listed files to classify.
+// traceAncestors does not try to read a version that is older than sinceMs, in Unix milliseconds, unless the listing
+// has shown that its file exists.
 func (l *metadataLineage) traceAncestors(sinceMs int64) error {
 	// unlinked holds the files to classify that no log has named so far.
 	unlinked := make(map[uint64]bool, len(l.unlogged))
@@ -222,8 +225,11 @@ func WasCommittedElsewhere(base table.MetadataLogEntry, isInHistory bool, knownS
 
 // classify decides about one metadata file of this table that is not a known ancestor of the current version. c is the
 // file as listed, and v is its content. It returns ErrSkipped if the file proves a commit through another catalog
-// entry. Otherwise it adds the file to l.obsolete or l.unresolved, except that an obsolete file to which a version hint
-// leads is added to neither.
+// entry.
+//
+// Otherwise it adds an old version or a failed commit to l.obsolete, and a file that another entry may be using to
+// l.unresolved. An obsolete file that readers may open through version-hint.text is added to neither, so that it is not
+// deleted.
 func (l *metadataLineage) classify(c store.Object, v *metadatafile.Outline) error {
 	// There are two proofs of a commit elsewhere: v was built on a version that this entry never had, or a version hint
 	// leads to v. A version hint points only to a committed version. It proves nothing if v is older than the known
@@ -300,8 +306,9 @@ func (l *metadataLineage) isReadable(v *metadatafile.Outline) (bool, error) {
 }
 
 // isSuperseded reports whether the table's writers have continued through this catalog entry after the metadata file v
-// was written. That shows that v is not the version that they use. predatesHistory means that v is no newer than the
-// oldest known ancestor of the current version.
+// was written. That shows that v is not the version that they use. A write shortly before v counts too, because v may
+// have lost the commit race against it. predatesHistory means that v is no newer than the oldest known ancestor of the
+// current version.
 //
 // Only snapshots in which another writer changed rows count, because maintenance commits also succeed on a stale entry.
 // The versions in the metadata log are searched too, because the writer's snapshot may have expired.

@@ -23,17 +23,19 @@ type otherFormat struct {
 	markers []string // files with fixed names, of which a table has at least one
 }
 
-// otherFormats lists the known formats. Paths are relative to the table's location. Delta Lake deletes
-// its first commit only after it has written a checkpoint.
+// otherFormats lists the table formats other than Iceberg that compactor recognizes in a table's location. Paths are
+// relative to that location. Delta Lake has two marker files, because it may delete its first commit, but only after it
+// has written a checkpoint.
 var otherFormats = []otherFormat{
 	{"Delta Lake", "_delta_log", []string{"_delta_log/00000000000000000000.json", "_delta_log/_last_checkpoint"}},
 	{"Hudi", ".hoodie", []string{".hoodie/hoodie.properties"}},
 	{"Paimon", "", []string{"schema/schema-0", "snapshot/LATEST"}},
 }
 
-// ParseOtherFormatPath recognizes the path of a Delta Lake, Hudi or Paimon metadata file, and returns the location of
-// that table and the name of its format. For s3://b/t/_delta_log/1.json, it returns "s3://b/t" and "Delta Lake". It
-// returns empty strings for any other path.
+// ParseOtherFormatPath recognizes a path that reveals a table of another format: a file in Delta Lake's _delta_log or
+// Hudi's .hoodie, or Paimon's schema/schema-0 or snapshot/LATEST. It returns the location of that table and the name of
+// its format. For s3://b/t/_delta_log/1.json, it returns "s3://b/t" and "Delta Lake". It returns empty strings for any
+// other path.
 func ParseOtherFormatPath(path string) (location, format string) {
 	for _, f := range otherFormats {
 		if location, _, found := strings.Cut(path, "/"+f.logDir+"/"); found && f.logDir != "" {
@@ -49,8 +51,8 @@ func ParseOtherFormatPath(path string) (location, format string) {
 }
 
 // isIn reports whether location holds a table of this format. It lists the format's log directory. If the format has
-// none, or if listing is not permitted, it probes for the marker files instead, because maintenance must work without
-// permission to list.
+// none, or if listing is not permitted, it probes for files with fixed names instead (f.markers), because maintenance
+// must work without permission to list.
 func (f otherFormat) isIn(ctx context.Context, files *store.FS, location string) (bool, error) {
 	if f.logDir != "" {
 		var listErr error

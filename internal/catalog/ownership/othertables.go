@@ -39,15 +39,15 @@ type OtherTables struct {
 	// Nested has the listed directories that belong to other tables, and that orphan removal must leave alone. It maps
 	// each to the newest metadata file of the table that uses it.
 	Nested map[string]*metadatafile.Header
-	// Predecessors are the tables that used this table's location before it was created, that the operator has declared
-	// as dropped, or that are empty.
+	// Predecessors are the tables that no longer write there: those that had this table's location before it did, those
+	// that the operator has declared as dropped, and those that never had a snapshot or a second version.
 	Predecessors []*Predecessor
 }
 
 // Predecessor is a table that was dropped without purging, or renamed, before another table took its location.
 type Predecessor struct {
 	UUID       string
-	Metadata   []store.Object          // all of its metadata files, newest first
+	Metadata   []store.Object          // its metadata files in one directory, newest first
 	Versions   []*metadatafile.Outline // its last versions, which no other version's log names; nil if IsDeclared
 	IsDeclared bool                    // the operator has declared it as dropped
 
@@ -57,7 +57,8 @@ type Predecessor struct {
 	IsEmpty bool
 }
 
-// DroppedTablesCommand returns the command with which the operator declares tables as dropped.
+// DroppedTablesCommand returns the command with which the operator declares the tables with the given UUIDs as dropped,
+// so that orphan removal on tbl may remove the files that they left in its directories.
 func DroppedTablesCommand(tbl *table.Table, uuids []string) string {
 	command := "compactor orphans " + textfmt.ShellQuote(tablename.Of(tbl))
 	for _, id := range uuids {
@@ -67,12 +68,12 @@ func DroppedTablesCommand(tbl *table.Table, uuids []string) string {
 }
 
 // FindOtherTables finds the other Iceberg tables that have metadata files in tbl's directories, so that orphan removal
-// does not take their files for orphans. It reads the start of every metadata file in l, because any of them could
-// reveal another table.
+// does not take their files for orphans. It reads the start of each metadata file in l, because any of them could
+// reveal another table. It skips the directories that it has already found to be another table's.
 //
-// It returns the tables that have a subdirectory to themselves, and the predecessors, which no longer write to the
-// location. For any other table that uses tbl's location, it returns ErrSkipped, because that table's files cannot be
-// distinguished from orphans.
+// It returns the tables that have a subdirectory to themselves, and the dropped or renamed tables that no longer write
+// to the location. For any other table that uses tbl's location, it returns ErrSkipped, because that table's files
+// cannot be distinguished from orphans.
 func (c *Checker) FindOtherTables(ctx context.Context, files *store.FS, tbl *table.Table, l Listing) (OtherTables, error) {
 	found := OtherTables{Nested: map[string]*metadatafile.Header{}}
 	var sharing []*metadatafile.Header
@@ -160,8 +161,9 @@ func separateDirs(tbl *table.Table, other *metadatafile.Header, roots []string) 
 }
 
 // precedes reports whether another table had the same location as tbl, but was created and last written before tbl's
-// known history begins. versions and lastWriteMs describe the other table, as readHeads returns them. Maintenance
-// commits do not count as writes, because they continue on a table that was renamed.
+// known history begins. versions has the other table's last metadata files, and lastWriteMs is when a writer last
+// changed its rows; readHeads returns both. Maintenance commits do not count as writes, because a table that was
+// renamed is still maintained after tbl has taken its location.
 func precedes(versions []*metadatafile.Outline, lastWriteMs int64, tbl *table.Table) bool {
 	knownSinceMs := tbl.Metadata().LastUpdatedMillis()
 	for entry := range tbl.Metadata().PreviousFiles() {
@@ -220,7 +222,8 @@ type listedTable struct {
 }
 
 // groupByTable groups the metadata files in objects by the table that they belong to. It omits the files of tbl, and
-// files that are not table metadata. reads is how many whole headers it may read concurrently.
+// files that are not table metadata. If the start of a file does not identify its table, more of the file is read;
+// reads limits how many such reads run concurrently.
 func groupByTable(ctx context.Context, files *store.FS, tbl *table.Table, objects []store.Object, reads int) (tables []*listedTable, _ error) {
 	// The start of a file is usually enough to identify its table.
 	objects = slices.SortedFunc(slices.Values(objects), newestFirst)
@@ -274,8 +277,8 @@ func newestFirst(a, b store.Object) int {
 	return cmp.Or(b.ModTime.Compare(a.ModTime), strings.Compare(b.Path, a.Path))
 }
 
-// uuidPeekBytes is how much of a metadata file is read to find the table UUID, which all known
-// writers put near the start. A table with a commit every minute has tens of thousands of metadata
+// uuidPeekBytes is how much of a metadata file is read to find the table UUID, which all known writers put near the
+// start. Reading whole files would be too slow: a table with a commit every minute has tens of thousands of metadata
 // files of several megabytes each.
 const uuidPeekBytes = 4 << 10
 

@@ -45,9 +45,9 @@ const (
 	// metadata file and updating the catalog.
 	inFlightCommitWait = 20 * time.Second
 
-	// lineageLimit is how many of the metadata files outside the metadata log a step examines, newest first. Only
-	// orphan removal has no limit. The other steps delete none of those files, so without a limit every run would be
-	// slower than the last.
+	// lineageLimit is how many of the metadata files that are in storage, but not in the metadata log, a step examines
+	// for commits through another catalog entry, newest first. Only orphan removal has no limit. The other steps delete
+	// none of those files, so without a limit every run would be slower than the last.
 	lineageLimit = 1000
 )
 
@@ -97,7 +97,8 @@ func NewChecker(o Options, reload func(context.Context) (*table.Table, error)) *
 	return &Checker{opts: o, reload: reload}
 }
 
-// Notes returns sentences for the step's report that say what the checks so far could not examine.
+// Notes returns sentences for the step's report that say where the checks so far could not look for other users of the
+// table's files, such as tables that failed to load.
 func (c *Checker) Notes() []string {
 	if c.cannotList {
 		return append([]string{"metadata files cannot be listed, so commits through another catalog are not detected"}, c.gaps...)
@@ -106,8 +107,8 @@ func (c *Checker) Notes() []string {
 }
 
 // CheckCommit returns ErrSkipped if committing to tbl could hide commits that were made through another catalog entry,
-// or by another system. It is Check for a step that deletes nothing. It costs a few requests, regardless of the size of
-// the table and the catalog.
+// or by another system. It is Check for a step that deletes nothing. Unless it finds a sign of such a commit, it costs
+// a few requests, regardless of the size of the table and the catalog.
 func (c *Checker) CheckCommit(ctx context.Context, tbl *table.Table) error {
 	_, err := c.Check(ctx, tbl, Request{Commits: true})
 	return err
@@ -137,8 +138,9 @@ type Request struct {
 	VersionHintDirs []string       // the directories in them that have a version hint
 }
 
-// Verdict is the result of a Check that lets the step proceed. It classifies the table's metadata files that are in
-// storage, but not in its metadata log.
+// Verdict is the result of a Check that lets the step proceed. It classifies the metadata files of the table that Check
+// has found in storage, but that are not in the metadata log. Unless the step deletes files, Check looks only for files
+// with a higher version number than the current one.
 type Verdict struct {
 	// Obsolete lists the metadata files of old versions and of failed commits, which orphan removal may delete.
 	Obsolete []store.Object
@@ -151,10 +153,12 @@ type Verdict struct {
 }
 
 // Check examines storage for signs that another catalog entry or system controls the table's files, and returns
-// ErrSkipped if it finds any. The signs are another table format, a copied directory, commits that this catalog entry
-// never had, and a version hint. Otherwise the Verdict says which files the step must keep because of a doubt.
+// ErrSkipped if it finds any. The signs are another table format in the location, a metadata file that was copied from
+// another location, commits that this catalog entry never had, and a version-hint.text that readers may depend on.
+// Options.AllowExternallyManaged disables the first and the last. Without an error, the Verdict lists the metadata
+// files that may or may not be in use elsewhere, whose files the step must keep.
 //
-// Every step calls Check before it commits or deletes, but only once it has work.
+// Steps call Check before they commit or delete the table's files, but only once they have work.
 func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) (Verdict, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -198,9 +202,9 @@ func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) 
 	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs}, err
 }
 
-// traceLineage finds the metadata files that are in storage but not in the table's metadata log, and classifies them as
-// obsolete or unresolved. It returns ErrSkipped if one of them proves a commit through another catalog entry. For a
-// Nessie table, it examines nothing.
+// traceLineage finds the metadata files that are in storage but not in the table's metadata log, and classifies them:
+// as old versions and failed commits, or as files that another catalog entry may be using. It returns ErrSkipped if one
+// of them proves a commit through another catalog entry. For a Nessie table, it examines nothing.
 func (c *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *store.FS, request Request) (*metadataLineage, error) {
 	// Each Nessie branch has its own series of metadata files in the same directory.
 	if rejectNessie(tbl.Properties()) != nil {
@@ -233,8 +237,8 @@ func (c *Checker) traceLineage(ctx context.Context, tbl *table.Table, files *sto
 }
 
 // listMetadata lists the metadata files in those of the table's metadata directories that the step has not listed
-// itself. The files serve only as evidence of other users. Unless the step deletes, it lists only the versions that
-// follow the current version, which keeps the check before a commit cheap.
+// itself. Check searches the files for commits that bypassed this catalog entry. Unless the step deletes, listMetadata
+// lists only version numbers just above the current one, which keeps the check before a commit cheap.
 //
 // A denied listing is not an error, because some catalogs and stores serve only requests for objects.
 func (c *Checker) listMetadata(ctx context.Context, tbl *table.Table, files *store.FS, request Request) ([]store.Object, error) {

@@ -21,10 +21,11 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Scope is how much of the catalog a search covers.
+// Scope is how much of the catalog is searched for other tables that share a table's files.
 type Scope int
 
-// Scope values.
+// The scopes of a search for tables that share files. In a large catalog, Nearest loads the tables with a similar
+// name or the same namespace first, and stops at a limit.
 const (
 	Nearest  Scope = iota // all of a small catalog; of a large one, the likeliest tables and those in the Index
 	Complete              // every table
@@ -47,13 +48,14 @@ type Neighbors struct {
 	listErrs []error
 }
 
-// SecondNameFix tells the operator what to do about Neighbors.SecondName.
+// SecondNameFix tells the operator what to do about a table that is registered in the catalog under two names. See
+// Neighbors.SecondName.
 const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both, " +
 	"and --exclude the name that writers do not use; otherwise unregister the unused name without purging its files"
 
 // Search looks in the catalog for other tables that use tbl's files. scope says how much of the catalog it covers. It
-// returns an error only if ctx ends. Tables that cannot be listed or loaded appear in the result's Gaps and, after an
-// outage, in its Doubt.
+// returns an error only if ctx ends. Tables that cannot be listed or loaded are reported in Neighbors.Gaps. If the
+// cause may be temporary, Neighbors.Doubt is set too.
 func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, scope Scope) (*Neighbors, error) {
 	if scope == Fresh {
 		return new(Index).Search(ctx, cat, tbl, Complete)
@@ -104,8 +106,8 @@ func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, sco
 }
 
 // Search looks in the catalog for other tables that use tbl's files, like Index.Search. It returns ErrSkipped if the
-// table is also registered under a second name, and adds what it could not examine to Notes. Every step calls it before
-// it deletes files, but only once it has files to delete.
+// table is also registered under a second name, and records for Checker.Notes which tables it could not examine. Steps
+// call it before they delete files that they have not written themselves, but only once they have such files.
 func (c *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*Neighbors, error) {
 	n, err := c.opts.Index.Search(ctx, c.opts.Catalog, tbl, scope)
 	if err != nil {
@@ -123,7 +125,8 @@ func (c *Checker) Search(ctx context.Context, tbl *table.Table, scope Scope) (*N
 // and overlapping directories. Deleting files through one of the entries would corrupt the other.
 //
 // The UUID alone is not enough. A copy of a table in another location keeps the UUID, but shares no files. A link to
-// tbl has the UUID too, but has no metadata pointer of its own, so it always shows tbl's current version.
+// tbl, such as a Glue resource link, has the UUID too, but has no metadata pointer of its own, so it always shows tbl's
+// current version.
 func isSecondName(ctx context.Context, cat Catalog, tbl *table.Table, other *entry) bool {
 	if !catalog.IdentityOf(tbl).HasUUID(other.uuid) {
 		return false
@@ -163,7 +166,7 @@ func usedDirs(tbl *table.Table) []string {
 	return tablepath.DistinctDirs(dirs)
 }
 
-// Guest is another table of the catalog that stores files in a directory of this table.
+// Guest is another table of the catalog that stores files in a directory of the table that is being maintained.
 type Guest struct {
 	Name string
 	Dir  string // the guest's location, data directory or write path
@@ -174,9 +177,9 @@ type Guest struct {
 	Load func(context.Context) (*table.Table, error)
 }
 
-// Guests returns the other tables that write to a directory inside roots, which are directories of tbl. There is one
-// Guest per table and directory, sorted by name. A step must not delete their files. Listing roots would not reveal
-// such a table if it stores its metadata elsewhere.
+// Guests returns those of the tables that the search has loaded that write to a directory inside roots, which are
+// directories of tbl. There is one Guest per table and directory, sorted by name. A step must not delete their files.
+// Listing roots would not reveal such a table if it stores its metadata elsewhere.
 func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	var prepared []store.Directory
 	for _, root := range roots {
@@ -203,9 +206,9 @@ func (n *Neighbors) Guests(tbl *table.Table, roots []string) (guests []Guest) {
 	return guests
 }
 
-// isAliasOf reports whether the entry is tbl itself under another name, because it has tbl's UUID and location. That is
-// a link to tbl, or the name that tbl had before a rename. A second registration matches too, but Search reports that
-// as SecondName.
+// isAliasOf reports whether the entry is tbl itself under another name, because it has tbl's UUID and location. Such an
+// entry is a link to tbl, as in Glue, or the name that tbl had before a rename. A second registration of tbl matches
+// too, but Search reports that separately, in Neighbors.SecondName.
 func (e *entry) isAliasOf(tbl *table.Table) bool {
 	return e.uuid != uuid.Nil && catalog.IdentityOf(tbl).HasUUID(e.uuid) && slices.Contains(e.directories, tbl.Location())
 }
@@ -215,7 +218,7 @@ func (e *entry) isAliasOf(tbl *table.Table) bool {
 // contains dir or is inside dir. However, tables may share a write path, so if dir is a write path of tbl, only a table
 // whose location contains dir counts.
 //
-// OwnerOf searches with the scope Nearest, and fails only if ctx ends.
+// In a large catalog, OwnerOf examines only the likeliest tables (the scope Nearest). It fails only if ctx ends.
 func (c *Checker) OwnerOf(ctx context.Context, tbl *table.Table, dir string) (string, error) {
 	n, err := c.opts.Index.search(ctx, c.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {

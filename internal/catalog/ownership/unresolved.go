@@ -38,7 +38,8 @@ func UnresolvedReason(tbl *table.Table, files []string) string {
 		"if the commit failed, run: " + DiscardCommand(tablename.Of(tbl), files...)
 }
 
-// UnresolvedFiles returns the locations of the metadata files in v.Unresolved.
+// UnresolvedFiles returns the locations of the metadata files in v.Unresolved, which are either failed commits or in
+// use by another catalog entry.
 func (v Verdict) UnresolvedFiles() (files []string) {
 	for _, version := range v.Unresolved {
 		files = append(files, version.Path)
@@ -46,9 +47,9 @@ func (v Verdict) UnresolvedFiles() (files []string) {
 	return files
 }
 
-// findMissedCommit looks among l.unresolved for a metadata file that was built directly on the table's current version,
-// and that holds a change by another engine. It returns nil if there is none. The catalog does not know that commit, so
-// it is still in flight, has failed, or has bypassed this catalog entry.
+// findMissedCommit looks for a metadata file that could not be shown to be obsolete (l.unresolved), that was built
+// directly on the table's current version, and that holds a change by another engine. It returns nil if there is none.
+// The catalog does not know that commit, so it is still in flight, has failed, or has bypassed this catalog entry.
 func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
 	for _, v := range l.unresolved {
 		base := v.Base()
@@ -69,9 +70,11 @@ func (l *metadataLineage) findMissedCommit() (*metadatafile.Outline, error) {
 }
 
 // rejectMissedCommit returns ErrSkipped if storage has another engine's commit on top of the table's current version,
-// and the catalog does not know about it. If that commit may still be in flight, rejectMissedCommit first waits for it.
-// Beyond that, the commit's age is irrelevant: a writer that opens the highest-numbered metadata file would lose the
-// commit once the step has written a newer file.
+// and the catalog does not know about it. If that commit may still be in flight, rejectMissedCommit first waits for it,
+// and returns nil if the catalog then points to another version or the file is gone.
+//
+// Even an old commit stops the step. Writers without a catalog open the highest-numbered metadata file, so they would
+// lose that commit once the step has written a newer file.
 func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) error {
 	newer, err := l.findMissedCommit()
 	if err != nil || newer == nil {
@@ -119,8 +122,8 @@ func (c *Checker) awaitCommit(ctx context.Context, tbl *table.Table, v *metadata
 // removed. It returns their full locations. A name may omit the directory. The result is valid only while tbl is the
 // table's current version.
 //
-// The error wraps ErrSkipped if another catalog entry may use a file. It wraps ErrUsage if a file is missing, is in
-// use, or is not a version of tbl.
+// The error wraps ErrSkipped if another catalog entry may use a file. It wraps ErrUsage if a file is missing, is tbl's
+// current file or in its metadata log, or is not a version of tbl.
 func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names []string) (found []string, _ error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {

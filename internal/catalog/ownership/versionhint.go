@@ -19,10 +19,10 @@ import (
 // catalog which version is current.
 const VersionHintFile = "version-hint.text"
 
-// versionHintSet holds the contents of version hints, by directory.
+// versionHintSet holds the contents of version-hint.text files, by directory.
 type versionHintSet map[string]string
 
-// readVersionHints reads the version hint in each directory that has one.
+// readVersionHints reads version-hint.text in each of dirs that has one. A file that may not be read counts as absent.
 func readVersionHints(files *store.FS, dirs []string) (versionHintSet, error) {
 	set := versionHintSet{}
 	for _, dir := range dirs {
@@ -37,9 +37,10 @@ func readVersionHints(files *store.FS, dirs []string) (versionHintSet, error) {
 	return set, nil
 }
 
-// leadTo reports whether a reader that starts from the version hint in the same directory may open the metadata file at
-// location. A version hint holds a version number or a file name. Readers also probe for the versions after a number,
-// so "12" leads to v12.metadata.json and to v13.metadata.json, but not to v11.metadata.json.
+// leadTo reports whether a reader that starts from version-hint.text may open the metadata file at location. Only the
+// version hint in the file's own directory counts. A version hint holds a version number or a file name. Readers also
+// probe for the versions after a number, so "12" leads to v12.metadata.json and to v13.metadata.json, but not to
+// v11.metadata.json.
 func (h versionHintSet) leadTo(location string) bool {
 	versionHint := ""
 	base := path.Base(location)
@@ -82,12 +83,12 @@ func (l *metadataLineage) versionHintTarget() (*metadatafile.Outline, error) {
 	return nil, nil
 }
 
-// rejectVersionHint returns ErrSkipped if readers may depend on a version hint, which compactor does not update.
-// deletes says whether the step is about to delete files.
+// rejectVersionHint returns ErrSkipped if readers may depend on a version hint (version-hint.text), which compactor
+// does not update. deletes says whether the step is about to delete files.
 //
 // A version hint that has kept up with the table's writers stops every step. One that has fallen behind was probably
-// left over from a migration to a catalog. It stops only deletes, and only while the version that it leads to can still
-// be read.
+// left over from a migration to a catalog, and stops only deletes. Neither stops anything if it leads to an old version
+// whose manifest list is gone.
 func (l *metadataLineage) rejectVersionHint(deletes bool) error {
 	target, err := l.versionHintTarget()
 	if target == nil {

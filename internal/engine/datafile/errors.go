@@ -8,8 +8,8 @@ import (
 	"compactor/internal/parquet"
 )
 
-// ErrUnsupported means that a file or a group cannot be rewritten without risking data loss or harm to the
-// table, and is left unchanged. Retrying does not help.
+// ErrUnsupported means that compactor cannot read a file, or cannot rewrite a file or a group without risking data loss
+// or harm to the table. The files are left unchanged. Retrying with the same settings does not help.
 var ErrUnsupported = errors.New("unsupported file")
 
 // IsUnusable reports whether err shows that a file is missing, corrupt or unsupported. Other errors, such as

@@ -18,7 +18,7 @@ import (
 //
 // The specification requires that deletes still apply after a key column is dropped. Such a column is taken from the
 // newest schema that has it. The error wraps ErrUnsupported if ids is empty, or if an ID is not that of a primitive
-// column outside lists and maps.
+// column outside lists and maps. Variant and geospatial columns cannot be keys either.
 func KeySchema(tbl *table.Table, ids []int) (*iceberg.Schema, error) {
 	if len(ids) == 0 {
 		return nil, fmt.Errorf("%w: its manifest entry lists no key columns", ErrUnsupported)

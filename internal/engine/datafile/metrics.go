@@ -15,8 +15,8 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// Output holds what NewDataFile needs to know about a written file besides its metrics: where the file belongs in the
-// table, and which metrics to record.
+// Output holds what NewDataFile needs to know about a written data file besides its metrics: where the file belongs in
+// the table, and which metrics to record.
 type Output struct {
 	Path        string
 	Spec        iceberg.PartitionSpec
@@ -109,7 +109,7 @@ func adjustBounds(t iceberg.Type, lower, upper []byte, length int) (_, _ []byte)
 
 // variantBounds returns the manifest bounds of a shredded variant column, each of which is a variant object with a
 // value per shredded field. columns has the metrics of the file's Parquet columns, starting with the variant's first.
-// As in Iceberg Java, a field has bounds only if its typed column holds all of its values, and none is NaN.
+// As in Iceberg Java, a field has bounds only if its typed_value column holds all of its values, and none is NaN.
 //
 // If no field qualifies, the bounds are empty objects. Once a table no longer requests shredding, Spark recognizes a
 // shredded file only by its bounds, and fails to read it without them.
@@ -137,8 +137,8 @@ func variantBounds(layout *shredding.Layout, columns []splice.ColumnMetrics, len
 	return lower, upper, err
 }
 
-// byteType returns the Iceberg type of a Parquet column of strings, UUIDs or binary values, whose bounds adjustBounds
-// may have to change. It returns nil for any other column.
+// byteType returns the Iceberg type of leaf if that Parquet column holds strings, UUIDs or binary values, and nil
+// otherwise. Only for those types may adjustBounds have to truncate or omit a bound.
 func byteType(leaf *parquet.Node) iceberg.Type {
 	switch kind := leaf.Logical.Kind; {
 	case kind == parquet.LogicalString:

@@ -21,16 +21,17 @@ import (
 )
 
 const (
-	// createdBy is the created_by value of outputs, versioned separately from compactor. Java readers
-	// reject some DELTA_BYTE_ARRAY pages from any writer with no version or a version below 1.8
-	// (PARQUET-246). parquet.WritesTrustedBounds and parquet.MayHideData know the defects of older versions.
+	// createdBy is the created_by value in the footer of the Parquet files that compactor writes. Its version is
+	// separate from compactor's, because Java readers reject some DELTA_BYTE_ARRAY pages from any writer with no
+	// version or a version below 1.8 (PARQUET-246). parquet.WritesTrustedBounds and parquet.MayHideData use the version
+	// to recognize files with the defects of older versions.
 	createdBy = "compactor version 2.2.0 (build splice)"
-	// smallPageBytes is the compressed size below which pages are merged. Readers pay a fixed cost for
-	// each page, which dominates the scan of smaller ones.
+	// smallPageBytes is the compressed size below which an input page is merged with its neighbors instead of being
+	// spliced. Readers pay a fixed cost for each page, which dominates the scan of smaller ones.
 	smallPageBytes = 16 << 10
 	// defaultZstdLevel is the zstd level that columns start with unless the table sets one. It is the fastest level,
-	// and as good as Iceberg Java's level 3 for many columns. Columns that gain from a higher level, such as text, get
-	// that level instead.
+	// and as good as Iceberg Java's level 3 for many columns. The writer switches to a higher level for columns that
+	// gain enough from it, such as text.
 	defaultZstdLevel = 1
 
 	// defaultBloomRate is the false positive rate of a Bloom filter unless the table sets one.
@@ -46,7 +47,8 @@ var codecs = map[string]parquet.Codec{
 }
 
 // BaseOptions translates table properties to the Parquet writer options that do not depend on a schema, such as the
-// codec and the page size. Each call creates new codec pools. It returns an error if compactor cannot write the codec.
+// codec and the page size. Each call creates new pools of compressors, so the result is worth reusing. It returns an
+// error if compactor cannot write the codec.
 func BaseOptions(props iceberg.Properties) (splice.Options, error) {
 	codec, known := codecs[property.CodecName(props)]
 	if !known { // Planning skips such a table.
@@ -104,9 +106,10 @@ func WriterOptions(tbl *table.Table, stored *iceberg.Schema) (splice.Options, er
 	return o, nil
 }
 
-// columnNames returns the names by which a per-column table property can refer to c, in order of precedence. They are
-// the field's full name in sc, which is name, the short form without "element" or "value", and the Parquet path. The
-// last two are left out if they are the name of another field.
+// columnNames returns the names by which a per-column table property can refer to c, in order of precedence. The first
+// is name, the field's full name in sc, such as "points.element.x". The second is the short form without "element" or
+// "value", such as "points.x", and the third is the Parquet path. The last two are left out if they are the name of
+// another field.
 func columnNames(sc *iceberg.Schema, c schema.Column, name string) []string {
 	names := []string{name}
 	short := strings.NewReplacer(".element.", ".", ".value.", ".").Replace(name)
@@ -149,8 +152,8 @@ func fieldOptions(props iceberg.Properties, names []string, noDictionary bool) s
 }
 
 // SortingColumns returns the sorting_columns for the footer of a file that is sorted by s. Parquet can record only
-// plain columns, so the list ends before the first key that has a transform. It also ends before a floating-point key,
-// because Parquet does not define the order of NaNs.
+// plain columns, so the list ends before the first key that has a transform or is a Hilbert or Z-order curve. It also
+// ends before a floating-point key, because Parquet does not define the order of NaNs.
 func SortingColumns(s sortorder.Sorting, output *schema.Schema) (out []parquet.SortingColumn) {
 	for _, key := range s.Keys {
 		i := slices.IndexFunc(output.Columns(), func(c schema.Column) bool { return c.ID == key.FieldID })

@@ -18,13 +18,14 @@ import (
 	"compactor/internal/parquet/splice"
 )
 
-// Reasons why a manifest entry is unsupported.
+// Reasons why Reader.Parse rejects a file as unsupported, given its manifest entry.
 const (
 	ruleRowCount parquet.Rule = "its row count differs from the manifest's"
 	ruleSpec     parquet.Rule = "its partition spec is not in the table metadata"
 )
 
-// Reader reads some fields of a table's data and equality delete files. It is safe for concurrent use.
+// Reader reads selected fields from the Parquet data files and equality delete files of a table. Except for Keep, its
+// methods are safe for concurrent use.
 type Reader struct {
 	// Options has the limits and the scratch memory for decoding.
 	Options column.Options
@@ -42,8 +43,9 @@ func NewReader(tbl *table.Table, storage iceio.IO, sc *iceberg.Schema) *Reader {
 	}
 }
 
-// Keep selects what the output schema adopts from an input file, such as required columns and the shredding of
-// variants. It applies to the files that are opened afterward, and must not be called concurrently with other methods.
+// Keep selects which traits of a file's Parquet schema are kept when the reader maps it to the table's schema, such as
+// required columns and the shredding of variants. A rewrite keeps them so that it can splice pages. Keep applies to the
+// files that are opened afterward, and must not be called concurrently with other methods.
 func (r *Reader) Keep(k schema.Keep) {
 	r.resolver = &schema.Resolver{Schema: r.resolver.Schema, NameMapping: r.resolver.NameMapping, Keep: k}
 }

@@ -6,7 +6,6 @@
 // hash seed, so sketches from different engines can be merged. As in other engines, empty strings
 // and empty binary values are not counted.
 //
-// Read ignores delete files, so deleted rows count until compaction removes them. For a
-// dictionary-encoded column chunk, it reads only the dictionary. NewFile encodes the sketches of a
-// snapshot as a Puffin file.
+// Read ignores delete files, so deleted rows count until compaction removes them. For a fully dictionary-encoded column
+// chunk, it reads only the dictionary. NewFile encodes the sketches of a snapshot as a Puffin file.
 package stats

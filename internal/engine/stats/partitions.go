@@ -70,7 +70,8 @@ type partitionCollector struct {
 	rows   map[string]*partitionRow
 }
 
-// IsPartitioned reports whether a table is or ever was partitioned.
+// IsPartitioned reports whether any partition spec of the table, current or earlier, has a field that is not void and
+// whose source column still exists.
 func IsPartitioned(meta table.Metadata) bool { return len(partitionFields(meta)) > 0 }
 
 // NewPartitionFile counts the files and records of each partition in the current snapshot, reading only
@@ -272,7 +273,8 @@ func (p *partitionCollector) appendRow(b *array.RecordBuilder, columns []iceberg
 	return nil
 }
 
-// appendValue appends a partition value and reports whether its type is compatible with b.
+// appendValue appends a partition value to b. If the value's type is not compatible with b, it appends nothing and
+// returns false.
 func appendValue(b array.Builder, value any) bool {
 	if value == nil {
 		b.AppendNull()

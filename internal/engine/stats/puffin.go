@@ -14,7 +14,8 @@ import (
 	"compactor/internal/parallel"
 )
 
-// Blob properties. Query planners read ndvProperty; only compactor reads typeProperty.
+// Properties of a theta sketch in a Puffin file. Query planners read ndvProperty, the number of distinct values. Only
+// compactor reads typeProperty.
 const (
 	ndvProperty  = "ndv"
 	typeProperty = "compactor.type" // column type when counted, which may differ from the snapshot's schema
@@ -27,8 +28,8 @@ type File struct {
 	Content []byte
 }
 
-// CreatedByPrefix starts the created-by property of compactor's files. Sketches from other writers
-// cannot be updated incrementally, because Spark hashes UUIDs as strings.
+// CreatedByPrefix starts the created-by property of the Puffin statistics files that compactor writes. compactor adds
+// values only to its own sketches, because other writers may hash a value differently: Spark hashes UUIDs as strings.
 const CreatedByPrefix = "compactor"
 
 // ReadSketches returns the sketches in a Puffin file by field ID. It returns an error if compactor did
@@ -60,7 +61,8 @@ func ReadSketches(content []byte) (_ map[int]*theta.CompactSketch, err error) {
 	return out, nil
 }
 
-// NewFile encodes a Puffin file with one blob per column. The caller must store it and set its path.
+// NewFile encodes the Puffin statistics file of a snapshot, with the theta sketch of each of columns. The caller must
+// store the file and set its path.
 func NewFile(snapshot table.Snapshot, columns []Column, createdBy string) (File, error) {
 	out := File{StatisticsFile: table.StatisticsFile{SnapshotID: snapshot.SnapshotID}}
 	var content bytes.Buffer

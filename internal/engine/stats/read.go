@@ -23,7 +23,8 @@ import (
 const (
 	// maxReaders is the maximum number of files read concurrently.
 	maxReaders = 8
-	// bytesPerReader is the memory that a reader needs for one page, compressed and decompressed.
+	// bytesPerReader is the memory for reading one file, which limits how many are read concurrently. It holds a page
+	// of the maximum size, both compressed and decompressed.
 	bytesPerReader = 2 * parquet.MaxPageBytes
 	// maxSmallFileBytes is the size up to which downloading a whole file is cheaper than selecting columns.
 	maxSmallFileBytes = 1 << 20
@@ -32,7 +33,7 @@ const (
 	maxCacheBytes      = 64 << 20
 )
 
-// tailStorage opens a file by first fetching its tail, which holds the footer.
+// tailStorage is a table's storage that can open a file by first fetching its tail, which holds the footer.
 type tailStorage interface {
 	OpenTail(path string, size int64) (icebergio.File, string, error)
 }
@@ -73,7 +74,7 @@ type Column struct {
 	Sketch *theta.CompactSketch
 }
 
-// Distinct returns the estimated number of distinct non-null values.
+// Distinct returns the estimated number of distinct values, not counting nulls, empty strings and empty binary values.
 func (c Column) Distinct() int64 { return int64(c.Sketch.Estimate()) }
 
 // Options configures Read.
@@ -89,7 +90,8 @@ type ReadStats struct {
 	ChunksDecoded int // column chunks whose data pages had to be decoded
 }
 
-// sketchCollector merges the sketches of data files. It is safe for concurrent use.
+// sketchCollector counts the distinct values of columns across data files. It builds a theta sketch per file and
+// column, and merges them into one sketch per column. It is safe for concurrent use.
 type sketchCollector struct {
 	storage tailStorage
 	cache   *tableio.Cache
@@ -101,9 +103,10 @@ type sketchCollector struct {
 	stats  ReadStats
 }
 
-// Read counts the distinct values of fields in data files, in bounded memory, and returns a Column for each field. The
-// result does not depend on the order of files or rows. Read does not modify the table and is safe to retry. An error
-// names the file, and wraps datafile.ErrUnsupported for an unsupported format or column.
+// Read counts the distinct values of fields in data files, in bounded memory, and returns a Column for each field. It
+// ignores delete files, so deleted rows count too. The result does not depend on the order of files or rows. Read does
+// not modify the table and is safe to retry. An error names the file, and wraps datafile.ErrUnsupported for an
+// unsupported format or column.
 func Read(ctx context.Context, tbl *table.Table, files []iceberg.DataFile, fields []iceberg.NestedField, o Options) ([]Column, ReadStats, error) {
 	storage, err := tbl.FS(ctx)
 	if err != nil {

@@ -15,10 +15,10 @@ import (
 	"compactor/internal/result"
 )
 
-// converterKey is the snapshot summary key in which Flink's ConvertEqualityDeletes task (Iceberg 1.12), the converter,
-// records its position. The task replays the snapshots of a staging branch, one by one, onto a target branch. Its only
-// state is this key in its commits to the target, which holds the ID of the last snapshot that it replayed. It silently
-// skips snapshots that have expired.
+// converterKey is the snapshot summary key in which Flink's ConvertEqualityDeletes task (Iceberg 1.12) records its
+// position. The task replays the snapshots of a staging branch, one by one, onto a target branch. Its only state is
+// this key in its commits to the target, which holds the ID of the last snapshot that it replayed. It silently skips
+// snapshots that have expired.
 const converterKey = bookmark.FlinkConverterKey
 
 // addConverterSources protects the snapshots that Flink's ConvertEqualityDeletes task has yet to replay. It adds the
@@ -59,9 +59,9 @@ func (h branchHistory) depthOf(id int64) int {
 	return slices.IndexFunc(h.chain, func(s *table.Snapshot) bool { return s.ParentSnapshotID != nil && *s.ParentSnapshotID == id })
 }
 
-// CheckNotStaging returns ErrSkipped if the branch of tbl must not be compacted, because it is the staging branch of
-// Flink's ConvertEqualityDeletes task. The task would stop for good at a snapshot that removes data files, and would
-// copy new deletion vectors to its target branch.
+// CheckNotStaging returns ErrSkipped if the branch that tbl selects (branchview.Name) must not be compacted, because it
+// is the staging branch of Flink's ConvertEqualityDeletes task. The task would stop for good at a snapshot that removes
+// data files, and would copy new deletion vectors to its target branch.
 //
 // Only a task that has committed within maxAge counts. Zero means DefaultMaxAge, and a negative value disables the
 // check.

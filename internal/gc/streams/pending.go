@@ -33,13 +33,13 @@ var (
 	connectFileName = regexp.MustCompile(`^00001-\d{13}-[0-9a-f-]{36}-\d{5,}\.\w+$`)
 )
 
-// connectCommitLag is how much later than a data file a Kafka Connect commit must be to show that the file will never
-// be committed. An earlier commit may simply not include the file yet. The margin covers files that roll over early in
-// a commit interval, partial commits and clock skew.
+// connectCommitLag decides when an unreferenced data file of Kafka Connect counts as abandoned: once every connector
+// has committed at least this long after the file was written. An earlier commit may simply not include the file yet.
+// The margin covers files that roll over early in a commit interval, partial commits and clock skew.
 const connectCommitLag = 24 * time.Hour
 
-// Uncommitted finds the unreferenced files that a stopped streaming writer will commit when it is restored, so that orphan
-// removal keeps them. Neither Flink nor Kafka Connect checks that these files still exist. Call Observe for each
+// Uncommitted finds the unreferenced files that a stopped streaming writer may commit when it is restored, so that
+// orphan removal keeps them. Neither Flink nor Kafka Connect checks that these files still exist. Call Observe for each
 // unreferenced object of a listing, and then Resolve.
 //
 // For example, a Flink job has committed checkpoint 41, and dies after completing checkpoint 42. Its manifest of
@@ -49,14 +49,14 @@ type Uncommitted struct {
 	tbl                *table.Table
 	maxAge             time.Duration      // Older files count as abandoned. Negative if nothing is protected.
 	flinkCheckpoints   map[streamID]int64 // Last committed checkpoint of each Flink writer.
-	connectCommittedAt time.Time          // Every connector has committed at or after this time. Zero without connectors.
+	connectCommittedAt time.Time          // The earliest of the connectors' last commits. Zero without connectors.
 	manifests          []string           // Manifests of uncommitted Flink checkpoints.
 	found              func(path string)  // Receives each file that must be kept.
 }
 
-// NewPending returns a Uncommitted that calls found with each file that a streaming writer of tbl may still commit. The
-// calls are not concurrent. maxAge is how long such files are protected: zero means DefaultMaxAge, and a negative value
-// disables the protection.
+// NewPending returns an Uncommitted that calls found with each file that a streaming writer of tbl may still commit.
+// The calls are not concurrent. maxAge is how long such files are protected: zero means DefaultMaxAge, and a negative
+// value disables the protection.
 func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Uncommitted {
 	p := &Uncommitted{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
 
@@ -78,9 +78,9 @@ func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string))
 	return p
 }
 
-// Observe examines an unreferenced object of a listing, and reports it as a file to keep if its name and age show that
-// a streaming writer may still commit it. It must be called for every unreferenced object, even one that is too young
-// to delete: a young Flink manifest can list files that are old enough.
+// Observe examines an unreferenced object of a listing, and passes its path to the callback of NewPending, as a file to
+// keep, if its name and age show that a streaming writer may still commit it. It must be called for every unreferenced
+// object, even one that is too young to delete: a young Flink manifest can list files that are old enough.
 func (u *Uncommitted) Observe(o store.Object) {
 	abandoned := !o.ModTime.IsZero() && o.ListedAt.Sub(o.ModTime) > u.maxAge
 	if u.maxAge < 0 || abandoned {
@@ -111,7 +111,8 @@ func (u *Uncommitted) isUncommittedManifest(base string) bool {
 }
 
 // listOutside lists the directory in which Flink stores the manifests of its checkpoints, and passes each object to
-// Observe. It does nothing if that directory is under one of roots, which the caller has already listed.
+// Observe. It does nothing unless a table property names that directory, nor if the directory is under one of roots,
+// which the caller has already listed.
 func (u *Uncommitted) listOutside(ctx context.Context, files *store.FS, roots []string) error {
 	dir := u.tbl.Properties()["flink.manifests.location"]
 	if mayUseFlink := len(u.flinkCheckpoints) > 0 || u.tbl.CurrentSnapshot() == nil; dir == "" && mayUseFlink {
@@ -130,9 +131,10 @@ func (u *Uncommitted) listOutside(ctx context.Context, files *store.FS, roots []
 	return nil
 }
 
-// Resolve reads the manifests of the uncommitted Flink checkpoints, and reports their data and delete files as files to
-// keep. Call it after the last Observe. roots are the directories that the caller has listed; if Flink stores its
-// manifests elsewhere, Resolve lists that directory too. After an error, no orphan may be deleted.
+// Resolve reads the manifests of the uncommitted Flink checkpoints, and passes their data and delete files to the
+// callback of NewPending, as files to keep. Call it after the last Observe. roots are the directories that the caller
+// has listed; if Flink stores its manifests elsewhere, Resolve lists that directory too. After an error, no orphan may
+// be deleted.
 func (u *Uncommitted) Resolve(ctx context.Context, files *store.FS, roots []string) error {
 	if err := u.listOutside(ctx, files, roots); err != nil {
 		return err
@@ -164,9 +166,9 @@ func (u *Uncommitted) Resolve(ctx context.Context, files *store.FS, roots []stri
 	})
 }
 
-// flinkManifestPaths returns the paths of the data or delete files in a Flink checkpoint's manifest, whose contents are
-// data. After an error, it returns the paths that it has read so far. It decodes the Avro file directly, because
-// manifest.Reader needs the entry of a manifest list, which exists only in Flink's state.
+// flinkManifestPaths returns the paths of the data or delete files in a Flink checkpoint's manifest. data is the
+// contents of that manifest file. After an error, it returns the paths that it has read so far. It decodes the Avro
+// file directly, because manifest.Reader needs the entry of a manifest list, which exists only in Flink's state.
 func flinkManifestPaths(data []byte) (paths []string, err error) {
 	if data, err = manifest.NormalizeNames(data); err != nil {
 		return nil, err

@@ -19,15 +19,15 @@ type Branches []branchHistory
 // the expiration removes.
 //
 // An unknown key in a snapshot summary counts as a writer's bookmark, unless the operator has listed it in
-// harmlessKeys. Listing a key of Flink, Kafka Connect or Spark has no effect.
+// harmlessKeys. Keys of the sinks for Flink, Kafka Connect or Spark cannot be declared harmless this way.
 func BranchesOf(meta table.Metadata, dropped, harmlessKeys []string) Branches {
 	return slices.DeleteFunc(branchHistories(meta, harmlessKeys...), func(h branchHistory) bool { return slices.Contains(dropped, h.name) })
 }
 
 // NeedsCompleteHistory returns the name of a branch that would lose one of the expiring snapshots although it must keep
 // all of its history, or "". That is a branch of a format v3 table into which a Flink job upserts: the job's commits
-// fail for good once any ancestor is missing. Only a job that has committed within maxAge before now counts, but maxAge
-// is raised to at least DefaultMaxAge.
+// fail for good once any ancestor is missing. A branch that has already lost an ancestor does not count. Only a job
+// that has committed within maxAge before now counts, but maxAge is raised to at least DefaultMaxAge.
 func (b Branches) NeedsCompleteHistory(meta table.Metadata, expiring map[int64]bool, maxAge time.Duration, now time.Time) string {
 	// Truncating the history cannot be undone, so a lower stream age does not disable this check.
 	activeSince := now.Add(-max(maxAge, DefaultMaxAge))
@@ -42,10 +42,10 @@ func (b Branches) NeedsCompleteHistory(meta table.Metadata, expiring map[int64]b
 
 // Required finds the streaming writers that could not be restored if the expiring snapshots were removed. It returns
 // those writers, for the report, and the IDs of all snapshots that they need. A writer counts until maxAge after its
-// last commit. Zero means DefaultMaxAge, and a negative value disables the protection.
+// last commit. A maxAge of zero means DefaultMaxAge, and a negative value disables the protection.
 //
 // A writer needs its last commit and every later snapshot of the branch. When it is restored, it follows parent IDs
-// from the head to find that commit. If it reaches a gap first, it commits its last batch again.
+// from the head to find that commit. If it reaches a gap first, it commits its last rows a second time.
 //
 // For example, main has the snapshots S1 to S6, of which S1 to S4 are old enough to expire. A Flink job committed S3
 // and stopped 10 days ago, and other commits followed. The job needs S3 to S6, so only S1 and S2 expire. With the

@@ -17,8 +17,9 @@ const keySeparator = ", "
 // keys that only describe a commit, and of keys that accompany the bookmark of a known engine. It is also true of the
 // keys in declared, which the operator has listed, unless they belong to a streaming sink.
 //
-// Any other key may be the bookmark of an unknown writer. When in doubt, leave a key out: a missing key only delays
-// expiration, whereas a bookmark that is taken for harmless can cause duplicate rows.
+// Any other key may be the bookmark of an unknown writer. When in doubt, do not add a key to the harmless ones: a key
+// that is taken for a bookmark only delays expiration, whereas a bookmark that is taken for harmless can cause
+// duplicate rows.
 func isHarmlessKey(key string, declared []string) bool {
 	if slices.Contains(declared, key) && !bookmark.IsStreamingSinkKey(key) {
 		return true

@@ -22,10 +22,11 @@ import (
 	"compactor/internal/result"
 )
 
-// DefaultMaxAge is how long a streaming writer may stay stopped and still be restored.
+// DefaultMaxAge is how long, by default, compactor keeps the snapshots and uncommitted files that a stopped streaming
+// writer needs in order to be restored.
 const DefaultMaxAge = planner.DefaultStreamMaxAge
 
-// OverrideAdvice tells the operator how to end the protection of a streaming writer.
+// OverrideAdvice tells the operator how to stop keeping snapshots and files for a stopped streaming writer.
 const OverrideAdvice = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
 
 // Snapshot summary keys in which Iceberg's streaming sinks record their progress.
@@ -74,7 +75,7 @@ type streamWriter struct {
 type branchHistory struct {
 	name    string
 	chain   []*table.Snapshot // Head first.
-	writers []*streamWriter   // Most recently active first.
+	writers []*streamWriter   // Most recently active first, then those that addConverterSources adds.
 }
 
 // branchHistories returns the ancestry and the streaming writers of every branch, sorted by branch name. harmlessKeys
@@ -212,9 +213,10 @@ func (h branchHistory) requiredChain(w *streamWriter) []*table.Snapshot {
 	return h.chain[:depth+1]
 }
 
-// mayBeBackfillFor reports whether the Flink job w looks like a batch job, such as a backfill, and so does not replace
-// the job stream that has the same operator ID. That is the case if w's only commit marks the end of its input. It is
-// also the case if w's last checkpoint is 1, and that of stream is not.
+// mayBeBackfillFor reports whether the Flink job w looks like a batch job, such as a backfill, rather than a
+// redeployment of stream, another job with the same operator ID. A batch job does not replace stream, whose snapshots
+// must then stay. w looks like a batch job if its only commit marks the end of its input, or if its last checkpoint is
+// 1 and that of stream is not.
 func (w *streamWriter) mayBeBackfillFor(stream *streamWriter) bool {
 	if w.checkpoint() == flinkFirstCheckpoint {
 		return stream.checkpoint() != flinkFirstCheckpoint

@@ -14,11 +14,11 @@ import (
 // Batches plans a table of any size within Options.Memory, as a sequence of plans. Call Next while More is true, and
 // then Close.
 //
-// A table whose manifest entries fit in memory has one plan, the same as that of New. A larger table is first surveyed:
-// its entries are indexed in a temporary file. It is then divided into batches, each of which has whole partitions or a
-// slice of one partition. Files that are added after the survey belong to no batch. A table that must be skipped, or
-// that has no work in the manifests outside Cold, can end after one plan whatever its size. The sequence is
-// deterministic, and group IDs are unique across it.
+// A table whose manifest entries fit in memory has one plan, which without Cold is the same as that of New. A larger
+// table is first surveyed: its entries are indexed in a temporary file. It is then divided into batches, each of which
+// has whole partitions or a slice of one partition. Files that are added after the survey belong to no batch. A table
+// that must be skipped, or that has no work in the manifests outside Cold, can end after one plan whatever its size.
+// The sequence is deterministic, and group IDs are unique across it.
 //
 // Batches and its plans are not safe for concurrent use.
 type Batches struct {
@@ -40,7 +40,8 @@ func NewBatches(o planner.Options, tempDir string) *Batches {
 	return &Batches{options: o, tempDir: tempDir}
 }
 
-// Close releases the temporary file. The plans cannot be refreshed afterward.
+// Close removes the temporary file in which a large table was indexed, if there is one. The plans of such a table
+// cannot be refreshed afterward.
 func (b *Batches) Close() error {
 	if b.survey == nil {
 		return nil
@@ -51,7 +52,8 @@ func (b *Batches) Close() error {
 // More reports whether Next has another plan. There is always at least one.
 func (b *Batches) More() bool { return !b.done }
 
-// FilesLeft returns the number of data and delete files in the batches that have not been planned.
+// FilesLeft returns the number of data and delete files in the parts of the table that Next has yet to plan. It is 0
+// before the first call of Next.
 func (b *Batches) FilesLeft() int {
 	if b.done || b.survey == nil {
 		return 0
@@ -59,12 +61,13 @@ func (b *Batches) FilesLeft() int {
 	return b.survey.FilesLeft()
 }
 
-// Divided reports whether several batches may have written to one partition or shared a delete file.
-// Planning the table again after all batches are committed can then find more work.
+// Divided reports whether several plans of the sequence may write to the same partition or share a delete file. Each
+// may then leave a small file or a delete file behind, so planning the table again after all are committed can find
+// more work.
 func (b *Batches) Divided() bool { return b.survey != nil && b.survey.Divided() }
 
-// Next returns the plan of the next batch, for the current snapshot of tbl. tbl may be newer than in the last call.
-// After an error, there are no more plans.
+// Next returns the plan of the next part of the table (a batch), for the current snapshot of tbl. tbl may be newer than
+// in the last call. After an error, there are no more plans.
 func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, error) {
 	if b.done {
 		return nil, errors.New("plan table: no batch is left")
@@ -76,7 +79,7 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		return nil, err
 	}
 
-	// The first call tries the cheapest way first: a plan without the cold manifests.
+	// The first call starts with the cheapest way: a plan that does not read the manifests in b.Cold.
 	if b.survey == nil && b.Cold != nil && planner.HasRecentWrites(tbl.Metadata(), r.Options.Now) {
 		p, err := build(ctx, tbl, r, snapshot.NewPartialLoader(b.Cold), b.options.FilesPerBatch())
 		if !errors.Is(err, snapshot.ErrTooLarge) && (err != nil || !p.NeedsFullPlan) {

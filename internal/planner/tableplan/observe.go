@@ -13,7 +13,8 @@ import (
 	"compactor/internal/planner"
 )
 
-// These constants limit the column bounds that are in memory while the observed orders of partitions are determined.
+// A partition's observed order is determined from the column bounds of a sample of its files. These constants limit the
+// samples, and so the memory that the bounds take.
 const (
 	sampledFiles      = 64 // per partition
 	sampledColumns    = 100

@@ -76,7 +76,7 @@ func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.T
 }
 
 // HasWork reports whether the current snapshot of tbl needs compaction. It does not check whether a compaction would be
-// allowed to commit. It reads only manifests.
+// allowed to commit. It opens no data files.
 func HasWork(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (bool, error) {
 	o.ManifestsOnly = true
 	o.limitSortedGroups(tbl)
@@ -101,7 +101,9 @@ type Compaction struct {
 	plan      *planner.Plan // of the current batch
 	hasMerges bool          // the batch is expected to have delete files to merge
 
-	checkedSequence int64 // commits up to this sequence number were checked for lost deletes; see latedeletes.go
+	// checkedSequence is the sequence number up to which commits were searched for lost deletes: position deletes that
+	// a writer committed after their data file had been replaced.
+	checkedSequence int64
 
 	rewrites    *rewriteRounds
 	conversions *conversionRounds
@@ -205,7 +207,7 @@ func (c *Compaction) ForEachBatch(ctx context.Context, tbl *table.Table, visit f
 	}
 }
 
-// preview completes a dry run: it plans all remaining batches, and records in the step's result what a real run would
+// preview completes a dry run: it plans the rest of the table, and records in the step's result what a real run would
 // do.
 func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	rep := &result.Plan{SnapshotID: c.plan.SnapshotID}
@@ -224,14 +226,16 @@ func (c *Compaction) preview(ctx context.Context, tbl *table.Table) error {
 	return c.committer.Conclude(outcome.Planned, result.CompactionPlanned)
 }
 
-// maxPasses limits how often one step goes through all batches of a large table. Without the limit, writers that keep
+// maxPasses limits how often one step plans and compacts a table that is too large to be planned at once. The step
+// repeats that, because each part of the table may leave a small file behind. Without the limit, writers that keep
 // adding work could keep the step from ending.
 const maxPasses = 8
 
-// execute commits all work of the table, starting with the batch that Plan found, and sets the step's final status.
+// execute does and commits the work that Plan found, and sets the step's final status. A table that is too large to be
+// planned at once is compacted in parts, called batches, one after another.
 //
 // If a partition was divided among several batches, each batch may leave a small file behind. execute then plans the
-// table again and makes another pass, so that the next run has nothing to do.
+// table again and makes another pass, up to maxPasses, so that the next run has nothing to do.
 func (c *Compaction) execute(ctx context.Context) error {
 	if err := c.executeBatch(ctx); err != nil {
 		return err
@@ -264,8 +268,9 @@ func (c *Compaction) Conclude() error {
 	return c.Tally.conclude(c.plan.Reason)
 }
 
-// finishPass plans and commits the remaining batches of the table, one after another, each on a freshly loaded version.
-// It stops early if the limit on rounds leaves groups unfinished.
+// finishPass plans and compacts the remaining parts (batches) of a table that is too large to be planned at once. It
+// loads the table again before each part that it compacts. It stops early if the limit on the number of rounds leaves
+// groups unfinished.
 func (c *Compaction) finishPass(ctx context.Context) error {
 	for c.batches.More() && c.committer.Result.Limits.Groups == 0 {
 		tbl, err := c.committer.Reload(ctx)
@@ -314,8 +319,8 @@ func (c *Compaction) executeDeletes(ctx context.Context) error {
 	return err
 }
 
-// startPass starts planning the table from its first batch, with the options o. It clears the skipped and held-back
-// files in the step's result, because the new plans will report them again.
+// startPass resets c so that planNextWork plans the table from the beginning, with the options o. It clears the skipped
+// and held-back files in the step's result, because the new plans will report them again.
 func (c *Compaction) startPass(o planner.Options) {
 	c.closeBatches()
 	c.batches = tableplan.NewBatches(o, c.opts.TempDir)
@@ -333,8 +338,9 @@ func (c *Compaction) closeBatches() {
 	c.batches = nil
 }
 
-// planNextWork plans the remaining batches of tbl until one has work, and reports whether it found one. The last plan
-// that it made becomes c.plan. It may have to index all manifests of a large table, so the claim must not be held.
+// planNextWork plans the remaining parts (batches) of tbl until one has work, and reports whether it found one. Most
+// tables are a single batch. The last plan that it made becomes c.plan. It may have to index all manifests of a large
+// table, so the claim must not be held.
 func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found bool, err error) {
 	for !found && c.batches.More() {
 		next, err := c.batches.Next(ctx, tbl)

@@ -21,8 +21,9 @@ import (
 	"compactor/internal/tablename"
 )
 
-// conversionRounds is the commit.Work that converts equality deletes to position deletes. The claim
-// covers only its commits. docs/adr/0024-equality-deletes-are-converted.md explains the rules.
+// conversionRounds is the commit.Work that converts equality deletes to position deletes or deletion vectors. It holds
+// the claim only to commit, not while it writes the files. docs/adr/0024-equality-deletes-are-converted.md explains the
+// rules.
 type conversionRounds struct {
 	compaction *Compaction
 
@@ -45,8 +46,8 @@ func (cr *conversionRounds) planned(tbl *table.Table) planner.Conversion {
 	return planner.NewConversion(tbl, c.plan, &cr.covered, c.plan.Groups)
 }
 
-// preview adds to rep, the report of a dry run, the equality deletes that a real run would convert in the current
-// batch.
+// preview adds to rep, the report of a dry run, the equality deletes that a real run would convert after the rewrites
+// of the compaction's current plan.
 func (cr *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *result.Plan) error {
 	c := cr.compaction
 	planned := cr.planned(tbl)
@@ -76,7 +77,8 @@ func (cr *conversionRounds) preview(ctx context.Context, tbl *table.Table, rep *
 	return nil
 }
 
-// run converts the equality deletes of the current batch.
+// run converts the equality deletes that are due, in as many rounds as that takes. It covers the same part of the table
+// as the compaction's current plan.
 func (cr *conversionRounds) run(ctx context.Context) error {
 	c := cr.compaction
 	cr.finished = !c.opts.Plan.ConvertDeletes || c.plan.Live.EqualityFiles == 0
@@ -148,8 +150,9 @@ func (cr *conversionRounds) Prepare(ctx context.Context, r *commit.Round) (commi
 	return converted, err
 }
 
-// cover records that the data files of conversion no longer need their equality deletes, from the given snapshot on.
-// Later rounds then do not select them again. A round without data files was the last of its batch.
+// cover records that the data files of conversion are converted: from the given snapshot on, position deletes remove
+// all rows that their equality deletes do. Later rounds then do not select those files again. If the round had no data
+// files to convert, cover also records that no further round is needed.
 func (cr *conversionRounds) cover(snapshotID int64, conversion *engine.Conversion) {
 	cr.covered.Add(snapshotID, conversion.Covered)
 	cr.finished = len(cr.inputs) == 0

@@ -16,7 +16,8 @@ import (
 )
 
 // deleteRounds is the commit.Work that merges position delete files, removes delete files that apply to no data file,
-// and rewrites malformed manifests. It covers the current batch, and changes no data files.
+// and rewrites malformed manifests. It covers the same part of the table as the compaction's current plan, and changes
+// no data files.
 type deleteRounds struct {
 	compaction *Compaction
 
@@ -72,7 +73,8 @@ func (dr *deleteRounds) Prepare(ctx context.Context, r *commit.Round) (commit.Pr
 	return &deleteCommit{rounds: dr, round: r, written: r.Files.Created(), head: plan, change: change}, nil
 }
 
-// deleteCommit is the commit.Prepared of a delete round.
+// deleteCommit is the commit.Prepared that replaces position delete files with merged ones, removes delete files that
+// apply to no data file, and rewrites malformed manifests.
 type deleteCommit struct {
 	rounds  *deleteRounds
 	round   *commit.Round

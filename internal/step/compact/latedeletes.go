@@ -30,6 +30,9 @@ func (c *Compaction) uncheckedDeletes(head *planner.Plan) check.LostDeleteOption
 // rejectLostDeletes returns ErrBroken if the planned snapshot has a lost delete: a position delete that a writer
 // committed after its data file had been replaced. The deleted rows may survive in another file, so it is called even
 // if there is nothing to compact.
+//
+// It searches only the commits that the step has not checked yet. If the plan skipped manifests, it searches only with
+// commit.Config.StaleWriters.
 func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) error {
 	// The search may have to read the manifests that the plan skipped. It is left to the next full plan, unless the
 	// table's writers commit without validation, which makes lost deletes likely.
@@ -41,10 +44,10 @@ func (c *Compaction) rejectLostDeletes(ctx context.Context, tbl *table.Table) er
 	return err
 }
 
-// rejectRemovingLostDeletes returns ErrBroken if changes would remove the file of a lost delete: a position delete that a writer
-// committed after its data file had been replaced. Such a file looks unused, but it is the only evidence that deleted
-// rows are still visible. Only commits that the step has not checked yet are examined. head is the plan of the snapshot
-// that changes apply to.
+// rejectRemovingLostDeletes returns ErrBroken if changes would remove the file of a lost delete: a position delete that
+// a writer committed after its data file had been replaced. Such a file looks unused, but it is the only evidence that
+// deleted rows are still visible. Only commits that the step has not checked yet are examined. head is the plan of the
+// snapshot that changes apply to.
 func (c *Compaction) rejectRemovingLostDeletes(ctx context.Context, tbl *table.Table, head *planner.Plan, changes manifest.FileChanges) error {
 	removed := map[string]bool{}
 	for _, df := range changes.Remove {
@@ -87,9 +90,12 @@ type lateDeleteCommit struct {
 	rows   deletefile.Positions // the rows that those snapshots delete from the rewrite's inputs
 }
 
-// plan finds the late deletes in tbl that can be applied to the rewrite's outputs, and stores them in l.writes and
-// l.rows. Both are empty if no delete references a replaced file. If there are such deletes, but those of no snapshot
-// can be applied completely, plan returns ErrBroken.
+// plan finds the position deletes in tbl that writers committed after the rewrite, but that still reference its inputs.
+// It stores those that can be applied to the outputs in l.writes and l.rows. Both are empty if no delete references a
+// replaced file.
+//
+// The deletes of one snapshot are taken all or none. If deletes reference replaced files, but no snapshot can be taken,
+// plan returns ErrBroken.
 func (l *lateDeleteCommit) plan(ctx context.Context, tbl *table.Table) (err error) {
 	w, c := l.rewrite, l.rewrite.compaction
 	for _, r := range w.results {

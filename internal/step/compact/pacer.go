@@ -20,9 +20,9 @@ const (
 )
 
 const (
-	// commitIntervalFactor is the desired duration of a round, as a multiple of MaxHold, and maxCommitInterval caps
-	// that duration. A long round does not block writers, because it yields the claim. Commits in between only save
-	// progress.
+	// commitIntervalFactor is the desired duration of a round, as a multiple of commit.Config.MaxHold, the time after
+	// which a round yields the claim to a waiting writer. maxCommitInterval caps that duration. A long round does not
+	// block writers, because it yields the claim. Commits in between only save progress.
 	commitIntervalFactor = 20
 	maxCommitInterval    = time.Hour
 
@@ -30,13 +30,14 @@ const (
 	// commit, because orphan removal may have deleted its files. Half of that leaves a margin.
 	maxRoundDuration = gc.MinOrphanAge / 2
 
-	// contentionDivisor defines when rounds are shortened to MaxHold: once other writers have invalidated a quarter of
-	// a round's groups. Below that, repeating a few groups costs less than the cores that short rounds leave idle.
+	// contentionDivisor defines when conflicts make rounds shorter: once other writers have invalidated a quarter of a
+	// round's groups. Later rounds are then sized to end before they must yield the claim (commit.Config.MaxHold). With
+	// fewer conflicts, repeating a few groups costs less than the cores that short rounds leave idle.
 	contentionDivisor = 4
 
-	// rewriteTimeDivisor caps the measured duration of a round at four times the duration of its rewrite. If planning
-	// and committing take more than three quarters of a round, smaller rounds would not be much shorter, but there
-	// would be many more.
+	// rewriteTimeDivisor limits how much overhead counts when the duration of a round is used to size the next. The
+	// round counts as at most four times as long as it spent rewriting files. If planning and committing take more than
+	// three quarters of a round, smaller rounds would not be much shorter, but there would be many more.
 	rewriteTimeDivisor = 4
 
 	// MaxRoundTasks is the maximum number of tasks in one round of a distributed compaction. Each task adds about 1 KB
@@ -44,7 +45,8 @@ const (
 	MaxRoundTasks = 2000
 )
 
-// workload is the size of a rewrite. Its duration grows with both the bytes and the files.
+// workload is the amount of work in some file groups, from which the duration of their rewrite is estimated. That
+// duration grows with both the bytes and the files.
 type workload struct {
 	bytes int64
 	files int // data and delete files to read, and data files to write
@@ -60,8 +62,9 @@ func (w *workload) add(groups ...planner.Group) {
 	}
 }
 
-// pacer decides how many groups each round rewrites. A round should commit often enough to save progress, and must end
-// within the time that is left. pacer estimates durations from the previous round, or else from assumed speeds.
+// pacer decides how many groups each round rewrites. A round should commit often enough to save progress, and end
+// within the time that is left in the run. pacer estimates durations from the previous round, or else from assumed
+// speeds.
 type pacer struct {
 	opts    Options
 	maxHold time.Duration // after which a round yields the claim; 0 means never
@@ -83,8 +86,9 @@ func (p *pacer) observe(groups []planner.Group, invalidated int, rewriteTime, to
 	p.lastSeconds = min(total, rewriteTimeDivisor*rewriteTime).Seconds()
 }
 
-// roundSize returns how many groups from the start of groups the next round should rewrite: as many as fit into its
-// time, and at least one.
+// roundSize returns how many groups from the start of groups the next round should rewrite: at least one, and as many
+// as are estimated to fit into both the desired time between commits and the time left in the run. It may return more
+// to keep the cores or workers busy.
 func (p *pacer) roundSize(groups []planner.Group) int {
 	o := p.opts
 	if o.Distributed {
@@ -153,10 +157,12 @@ func (p *pacer) fitInTime(groups []planner.Group, limit, interval float64) int {
 	return len(groups)
 }
 
-// measuredSeconds estimates the duration of w from the last round. It returns +Inf if no round has finished yet.
+// measuredSeconds estimates how many seconds a round needs to rewrite w, by scaling the duration of the last round. The
+// real duration can be longer or shorter. It returns +Inf if no round has finished yet.
 //
-// Whatever a byte and a file cost, a round with at most k times as many of each takes at most k times as long. If 10
-// GiB in 100 files took 200 seconds, then 20 GiB in 300 files take at most 600 seconds.
+// It is unknown whether the bytes or the files took the time, so the one that has grown more sets the factor. If 10 GiB
+// in 100 files took 200 seconds, the estimate for 20 GiB in 300 files is 3 × 200 = 600 seconds. A limit on the
+// bandwidth can raise the estimate.
 func (p *pacer) measuredSeconds(w workload) float64 {
 	if p.lastSeconds == 0 {
 		return math.Inf(1)
@@ -168,8 +174,8 @@ func (p *pacer) measuredSeconds(w workload) float64 {
 	return seconds
 }
 
-// assumedSeconds estimates the duration of w without any measurement, from assumed speeds for bytes and files. Limits
-// on bandwidth and requests lower those speeds.
+// assumedSeconds estimates how many seconds a round needs to rewrite w, without any measurement, from assumed speeds
+// for bytes and files. Limits on bandwidth and requests lower those speeds.
 func (p *pacer) assumedSeconds(w workload) float64 {
 	bytesPerSecond := p.opts.Sort.bytesPerSecond()
 	filesPerSecond := min(assumedFilesPerSecond, cmp.Or(p.opts.RequestsPerSecond, assumedFilesPerSecond))

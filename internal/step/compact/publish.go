@@ -26,8 +26,8 @@ var ErrAlreadyPublished = errors.New("all results were already published")
 // their groups and published. base and o are the table version and the options of the original plan. Planning is
 // deterministic, so the groups are the same.
 //
-// The sequence has one plan for each batch of the table. Each is the current plan for Publish and PublishDeletes until
-// the next is yielded. The sequence ends after an error.
+// The sequence has one plan, or one for each part of a table that is too large to be planned at once. Each is the
+// current plan for Publish and PublishDeletes until the next is yielded. The sequence ends after an error.
 func (c *Compaction) Reproduce(ctx context.Context, base *table.Table, o planner.Options) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		// The reproduced plan skips the same files as the original, and they have been reported.
@@ -95,8 +95,8 @@ func (c *Compaction) Publish(ctx context.Context, current, base *table.Table, re
 }
 
 // PublishDeletes converts and merges the delete files of the plan that Reproduce yielded last. It changes nothing while
-// any group still lacks a successful result, because new position deletes could invalidate that result. It then adds a
-// note to the step's result if equality deletes stay unconverted.
+// any group still lacks a successful result, because new position deletes could invalidate that result once it arrives.
+// In that case, it adds a note to the step's result if equality deletes stay unconverted.
 func (c *Compaction) PublishDeletes(ctx context.Context) error {
 	if len(c.Tally.left) == 0 {
 		return c.executeDeletes(ctx)
@@ -109,7 +109,7 @@ func (c *Compaction) PublishDeletes(ctx context.Context) error {
 	return nil
 }
 
-// outputSizes returns the recorded size of each output, by path.
+// outputSizes returns the size in bytes that results state for each of their output files, by path.
 func outputSizes(results []engine.Result) map[string]int64 {
 	sizes := map[string]int64{}
 	for _, r := range results {
@@ -145,7 +145,8 @@ func (p publishedCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	return ErrAlreadyPublished
 }
 
-// isLive reports whether the plan's snapshot already contains all outputs of a group.
+// isLive reports whether the plan's snapshot already contains all output files of a group, which means that the group
+// was published. It is false if there are no outputs.
 func isLive(p *planner.Plan, outputs []iceberg.DataFile) bool {
 	return p.Snapshot != nil && len(outputs) > 0 &&
 		!slices.ContainsFunc(outputs, func(df iceberg.DataFile) bool { return p.Snapshot.ByPath[df.FilePath()] == nil })

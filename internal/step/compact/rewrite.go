@@ -41,9 +41,9 @@ func (rr *rewriteRounds) run(ctx context.Context) error {
 	return c.committer.Run(ctx, commit.ClaimWork, rr)
 }
 
-// Pending reports whether the plan has groups left to rewrite. It also does slow preparations while the claim is not
-// held. It requeues the groups that other writers invalidated in the last round. For a table that is planned in
-// batches, it reads the new manifests, including those of the last round.
+// Pending reports whether the plan has groups left to rewrite. It also does two slow tasks while the claim is not held.
+// It moves the groups that other writers invalidated in the last round to the end of the plan. If the plan covers only
+// a part of a large table, it reads the new manifests, so that Prepare need not read them under the claim.
 func (rr *rewriteRounds) Pending(ctx context.Context) (bool, error) {
 	if last := rr.invalidated; last != nil {
 		rr.invalidated = nil
@@ -85,7 +85,8 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 	tbl := r.Table
 
 	// The table may have changed before the claim was acquired, so the first round plans again. Later rounds only check
-	// the remaining groups against the new head. A new plan would keep selecting the files that a writer keeps replacing.
+	// the remaining groups against the new head. A new plan would keep selecting the files that a writer keeps
+	// replacing.
 	isFirst := r.Number == 1 && !rr.replanned
 	rr.replanned = true
 
@@ -178,7 +179,8 @@ func errorsOf(skipped []engine.SkippedFile) (errs []error) {
 }
 
 // roundCommit is the commit.Prepared of a round that rewrites groups from the plan, as opposed to publishing earlier
-// results. It adds to rewriteCommit what later rounds need: it updates the plan and the estimate of the speed.
+// results. In addition to what rewriteCommit does, it removes the finished groups from the plan, and records the
+// duration of the round, from which the next round is sized.
 type roundCommit struct {
 	*rewriteCommit
 
@@ -202,8 +204,9 @@ func (rc *roundCommit) Committed(snapshotID int64) {
 	rc.updatePlan()
 }
 
-// updatePlan removes the groups that the round attempted from the plan, and reports the round's duration to the pacer.
-// Groups that other writers invalidated stay in the plan, and are requeued before the next round.
+// updatePlan removes the groups that the round attempted from the plan, and reports the round's duration to the pacer,
+// which sizes the next round. Groups that other writers invalidated stay in the plan, and are requeued before the next
+// round.
 func (rc *roundCommit) updatePlan() {
 	c := rc.compaction
 	c.rewrites.pacer.observe(rc.groups, len(rc.dropped), rc.rewriteTime, rc.round.Elapsed())
@@ -250,9 +253,9 @@ func (rc *roundCommit) requeue(ctx context.Context) error {
 	return nil
 }
 
-// Unused returns the files to delete after the commit: those of superseded that the commit does not reference, and the
-// outputs of groups that other writers invalidated. The outputs of workers are left to orphan removal instead, because
-// a worker's result could name any file, even a live one.
+// Unused returns the files to delete after the commit. These are the files of earlier commit attempts (superseded) that
+// the commit does not reference, and the outputs of groups that other writers invalidated. The outputs of workers are
+// left to orphan removal instead, because a worker's result could name any file, even a live one.
 func (rc *roundCommit) Unused(superseded []string) []string {
 	if rc.compaction.opts.Distributed {
 		return rc.rewriteCommit.Unused(superseded)
@@ -329,7 +332,8 @@ func (rc *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 var errFallingBehind = errors.New("other writers delete its rows faster than the deletes can be applied to the outputs")
 
 // dropIfFallingBehind gives up on groups whose rows other writers delete faster than a rebase can apply the deletes to
-// the outputs. It sets the error of each result that has new position deletes in head, the plan of the latest snapshot.
+// the outputs. To give up, it sets the error of each result that has new position deletes in head, the plan of the
+// latest snapshot. Usually it only records the number of those deletes for the next call.
 //
 // A rebase that takes longer than the claim may be held lets writers add more deletes, which need another rebase. The
 // groups are given up after such a rebase, unless the number of new deletes has at least halved. The round could

@@ -14,7 +14,8 @@ import (
 )
 
 // SortLimits has the resources that determine how large a sorted group may be. Sorted groups may exceed
-// Plan.MaxGroupBytes, because the outputs of separate groups would overlap. See docs/adr/0020-size-of-sorted-groups.md.
+// planner.Options.MaxGroupBytes, because the outputs of separate groups would overlap. See
+// docs/adr/0020-size-of-sorted-groups.md.
 type SortLimits struct {
 	MaxBytes       int64         // the largest input size of a sorted group; 0 leaves Options.Plan unchanged
 	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
@@ -26,14 +27,15 @@ type SortLimits struct {
 }
 
 const (
-	// sortTimeDivisor plans a sort for half of the available time. The rest covers the commit and
-	// variation in throughput.
+	// sortTimeDivisor limits a sorted group to what can be sorted in half of the available time. The rest covers the
+	// commit and variation in throughput.
 	sortTimeDivisor = 2
 	// maxDistributedSortBytes limits a sorted group in a distributed compaction. It keeps a task to minutes on one
 	// core, and spreads a large partition over the workers, whose disk space the planner does not know.
 	maxDistributedSortBytes = 8 << 30
-	// frequentDeleteCommits is the number of commits that must have deleted rows within frequentDeleteWindow for more
-	// to be expected during a run. One or two are typical of a batch job that has ended.
+	// frequentDeleteCommits is the number of commits that must have deleted rows within frequentDeleteWindow before a
+	// distributed compaction expects more during its run, and keeps its sorted groups small. One or two are typical of
+	// a batch job that has ended.
 	frequentDeleteCommits = 3
 	frequentDeleteWindow  = time.Hour
 )
@@ -82,7 +84,7 @@ func (o Options) sortLimit() sortLimit {
 }
 
 // hasFrequentDeletes reports whether other writers have deleted rows so often in the last hour that they are likely to
-// do so again while a group is sorted. Position deletes cannot be rebased onto the outputs of a worker, so a
+// do so again while a group is sorted. Position deletes cannot be rebased onto the sorted outputs of a worker, so a
 // distributed compaction then keeps its groups small. Upserts do not count, because their equality deletes also apply
 // to the outputs.
 func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
@@ -99,9 +101,9 @@ func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 	return commits >= frequentDeleteCommits
 }
 
-// limitSortedGroups sets o.Plan.MaxSortBytes, the maximum size of a sorted group, from the available time and space.
-// The tasks of a distributed compaction carry o.Plan, so the process that publishes them reproduces the same groups
-// whatever its own disk space is.
+// limitSortedGroups sets o.Plan.MaxSortBytes, the maximum size of a sorted group, from the available time and space. It
+// leaves o.Plan unchanged if o.Sort.MaxBytes is 0. The tasks of a distributed compaction carry o.Plan, so the process
+// that publishes them reproduces the same groups whatever its own disk space is.
 func (o *Options) limitSortedGroups(tbl *table.Table) {
 	o.Sort.frequentDeletes = hasFrequentDeletes(history.Current(tbl.Metadata()), cmp.Or(o.Plan.Now, time.Now()))
 	if o.Sort.MaxBytes > 0 {

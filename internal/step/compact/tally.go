@@ -26,14 +26,15 @@ type Tally struct {
 	committer *commit.Committer
 	rep       *result.Step
 
-	// These are the totals of all earlier batches. A batch can be planned more than once, and each plan's counts are
-	// added to these totals, so that the batch counts only once.
+	// A large table is planned in parts, called batches, and these are the totals of all earlier batches. A batch can
+	// be planned more than once. The result always has these totals plus the counts of the latest plan, so that the
+	// batch counts only once.
 	earlierGroups, earlierCommits int
 	earlierSkipped                []planner.Skip
 	earlierHeldBack               planner.HeldBack
 
 	overlap *sortorder.Overlap         // of the table's files, updated after each commit; nil if it is not measured
-	failure error                      // of the first group that failed
+	failure error                      // of the first group or conversion that failed
 	left    map[string]result.WorkLeft // the groups that are left for the next run, by ID
 }
 
@@ -79,7 +80,8 @@ func (t *Tally) leaveBatches(current *planner.Plan, unplannedFiles int) {
 	}
 }
 
-// startBatch saves the totals so far, to which setPlan adds the counts of the next batch.
+// startBatch is called for each new part (batch) of the table, before setPlan. It saves the step's totals so far, to
+// which setPlan adds the counts of that part.
 func (t *Tally) startBatch() {
 	t.earlierGroups = t.rep.Groups
 	t.earlierCommits = t.Commits()
@@ -87,12 +89,13 @@ func (t *Tally) startBatch() {
 	t.earlierHeldBack = t.rep.HeldBack
 }
 
-// hasCommittedBatch reports whether the step has made a commit since the current batch began.
+// hasCommittedBatch reports whether the step has made a commit since it began to work on the current part (batch) of
+// the table; see startBatch.
 func (t *Tally) hasCommittedBatch() bool { return t.Commits() > t.earlierCommits }
 
-// setPlan records the groups, skipped files and notes of plan in the step's result. If the same batch was planned
-// before, the new counts replace the earlier ones. skipped has further entries to report, from the plans for delete
-// files.
+// setPlan records the groups, skipped files and notes of plan in the step's result. If the same part of the table was
+// planned before, the new counts replace the earlier ones. skipped has further entries to report: what cannot be merged
+// or converted among the delete files.
 func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.Skip, sortNotes []string) {
 	rep := t.rep
 	rep.Groups = t.earlierGroups + len(plan.Groups)
@@ -116,7 +119,7 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 }
 
 // setTableSize records live as the size of the table before the compaction. The number of small files stays unknown if
-// a condition kept some manifests from being read.
+// a filter (planner.Options.Where) kept some manifests from being read.
 func (t *Tally) setTableSize(live snapshot.Totals) {
 	t.rep.SmallFilesLeft = nil
 	if live.PrunedFiles == 0 {
@@ -174,8 +177,8 @@ func (t *Tally) filterSucceeded(results []engine.Result) (succeeded []engine.Res
 	return succeeded, integrityErr
 }
 
-// commitGroups updates the step's page counts, number of small files and overlap after results were committed. plan is
-// the plan of the snapshot that the commit was based on.
+// commitGroups updates the step's result after results were committed: its counts of Parquet pages, the number of small
+// files that are left, and the overlap. plan is the plan of the snapshot that the commit was based on.
 func (t *Tally) commitGroups(plan *planner.Plan, results []engine.Result) {
 	addPages(t.rep, results)
 	updateSmallFiles(t.rep, plan, results)
@@ -251,8 +254,8 @@ func (t *Tally) finish() {
 	}
 }
 
-// updateSmallFiles updates SmallFilesLeft after a round. Outputs can be small too, if a partition
-// holds little data.
+// updateSmallFiles updates s.SmallFilesLeft, the number of small files in the table, after results were committed. It
+// subtracts their small inputs and adds their small outputs, which occur if a partition holds little data.
 func updateSmallFiles(s *result.Step, plan *planner.Plan, results []engine.Result) {
 	if s.SmallFilesLeft == nil {
 		return
@@ -269,7 +272,8 @@ func updateSmallFiles(s *result.Step, plan *planner.Plan, results []engine.Resul
 	s.SmallFilesLeft = &left
 }
 
-// addPages adds the page counts of results to those of the step.
+// addPages adds to s how many Parquet pages the rewrites in results have copied, recompressed or encoded, and the
+// related counts.
 func addPages(s *result.Step, results []engine.Result) {
 	if s.Pages == nil {
 		s.Pages = &result.Pages{}
@@ -306,8 +310,8 @@ func changeOf(results []engine.Result) result.Change {
 	return sum
 }
 
-// maxListedFiles limits the report of a dry run on a table that is planned in batches. Once it lists this many files,
-// further groups count only toward the totals.
+// maxListedFiles limits the report of a dry run on a table that is too large to be planned at once. Once the report
+// lists this many files, further groups count only toward the totals.
 const maxListedFiles = 10_000
 
 // addGroups adds the groups of p to r, the report of a dry run.

@@ -50,8 +50,8 @@ func newCoordinator(o Options, step string, tbl *table.Table) *coordinator {
 // Tasks plans the compaction of a table and returns one task per file group, for the caller to pass to Work. For each
 // task, it stores the list of the group's files in the table's metadata directory. It commits nothing.
 //
-// The returned step lists the files that the plan skipped. It has a status only if there are no tasks for a reason
-// other than an error.
+// The returned step lists the files that the plan skipped. If there are no tasks, its status says why. If there are
+// tasks, it has no status.
 func Tasks(ctx context.Context, o Options, tbl *table.Table) ([]Task, result.Step, error) {
 	c := newCoordinator(o, result.StepCompact, tbl)
 	tasks, err := c.planTasks(ctx, tbl)
@@ -60,7 +60,8 @@ func Tasks(ctx context.Context, o Options, tbl *table.Table) ([]Task, result.Ste
 }
 
 // planTasks plans all of tbl and returns one task per file group that needs rewriting. If there is no such group, it
-// records the step's final status and returns no tasks. After an error, it deletes the file lists that it has written.
+// records the step's final status and returns no tasks. It stores the list of each task's files in the table's metadata
+// directory, and deletes those lists again after an error.
 func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, error) {
 	due, err := c.compaction.Plan(ctx, tbl)
 	if !due || err != nil {
@@ -80,8 +81,8 @@ func (c *coordinator) planTasks(ctx context.Context, tbl *table.Table) ([]Task, 
 	return tasks, nil
 }
 
-// newTasks returns one task per file group, and writes each task's file list. It returns the tasks even together with
-// an error, so that the caller can delete the lists that were written.
+// newTasks returns one task per file group, and stores the list of each task's files in the table's metadata directory.
+// It returns the tasks even together with an error, so that the caller can delete the lists that were written.
 func (c *coordinator) newTasks(ctx context.Context, tbl *table.Table, groups []planner.Group) (tasks []Task, err error) {
 	layout := layoutDigest(tbl)
 	for _, g := range groups {

@@ -30,22 +30,23 @@ type fileLists struct {
 	meta    table.Metadata
 }
 
-// openFileLists opens the storage that holds a table's file lists. current must be the table as the catalog returned
-// it, not a version that a task names. Otherwise a forged task could choose the directory that is read or deleted from.
+// openFileLists opens the storage for the files that list the inputs of each task, which are in the table's metadata
+// directory. current must be the table as the catalog returned it, not a version that a task names. Otherwise a forged
+// task could choose the directory that is read or deleted from.
 func openFileLists(ctx context.Context, current *table.Table) (fileLists, error) {
 	storage, err := tableio.Open(ctx, current)
 	return fileLists{storage, current.Metadata()}, err
 }
 
-// path returns the location of t's file list. The name contains a digest of the whole task, so a worker finds no list
-// for a task that was modified.
+// path returns the location of the file that lists t's input files. The name contains a digest of the whole task, so a
+// worker finds no list for a task that was modified.
 func (l fileLists) path(t Task) string {
 	return property.MetadataLocation(l.meta, "compactor-task-"+digestOf(t)+".avro")
 }
 
-// groupDigest returns the SHA-256, in hexadecimal, of everything that a file list says about g. It becomes Task.Digest.
-// A worker compares Task.Digest with the list that it has read, and Publish compares it with the group that it has
-// planned again from the table.
+// groupDigest returns the SHA-256, in hexadecimal, of the description of g that workers are given: its data files and
+// their deletes. It becomes Task.Digest. A worker compares Task.Digest with the description that it has read from
+// storage, and Publish compares it with the group that it has planned again from the table.
 func groupDigest(g planner.Group) (string, error) {
 	sum := sha256.New()
 	if err := g.Encode(json.NewEncoder(sum).Encode); err != nil {
@@ -54,7 +55,8 @@ func groupDigest(g planner.Group) (string, error) {
 	return hex.EncodeToString(sum.Sum(nil)), nil
 }
 
-// writeFileLists stores groups[i] as the file list of tasks[i], and sets tasks[i].Digest.
+// writeFileLists stores one file per task in the table's metadata directory, from which a worker learns the task's data
+// files and deletes. groups[i] is the file group of tasks[i]. It also sets each task's Digest.
 func writeFileLists(ctx context.Context, current *table.Table, tasks []Task, groups []planner.Group) error {
 	lists, err := openFileLists(ctx, current)
 	if err != nil {
@@ -78,7 +80,8 @@ func (l fileLists) write(t Task, list []byte) error {
 	return nil
 }
 
-// encodeFileList returns the content of g's file list, and the digest that groupDigest would return for g.
+// encodeFileList returns the content of the Avro file that lists g's data files and deletes for a worker, and the
+// digest that groupDigest would return for g.
 func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
 	var file, line bytes.Buffer
 	// Many lists are encoded at once, and Snappy needs far less memory than the other codecs.
@@ -100,8 +103,8 @@ func encodeFileList(g planner.Group) (list []byte, digest string, err error) {
 	return file.Bytes(), hex.EncodeToString(sum.Sum(nil)), err
 }
 
-// read loads t's file list and returns the file group that it describes. planned is the table version that t was
-// planned on. It returns an error if the list is missing or does not match t.Digest.
+// read loads the stored list of t's data files and deletes, and returns it as a file group. planned is the table
+// version that t was planned on. It returns an error if the list is missing or does not match t.Digest.
 func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
 	path := l.path(t)
 	file, err := l.storage.Open(path)
@@ -127,8 +130,8 @@ func (l fileLists) read(planned *table.Table, t Task) (planner.Group, error) {
 	return g, nil
 }
 
-// decodeFileList is the inverse of encodeFileList. planned and o are the table version and the options with which the
-// group was planned.
+// decodeFileList reads a task's list of data files and deletes, as encodeFileList has encoded it, and returns the file
+// group. planned and o are the table version and the options with which the group was planned.
 func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (planner.Group, error) {
 	in, err := ocf.NewReader(r)
 	if err != nil {
@@ -145,8 +148,9 @@ func decodeFileList(r io.Reader, planned *table.Table, o planner.Options) (plann
 	return g, errors.Join(err, in.Close())
 }
 
-// removeFileLists deletes the file lists of tasks that will not run again. Only workers read the lists, so the results
-// of these tasks can still be published. A failure is only logged, because orphan removal deletes the lists later.
+// removeFileLists deletes the stored lists of input files of tasks that will not run again. Only workers read the
+// lists, so the results of these tasks can still be published. A failure is only logged, because orphan removal deletes
+// the lists later.
 func (c *coordinator) removeFileLists(ctx context.Context, current *table.Table, tasks []Task) {
 	if len(tasks) == 0 {
 		return

@@ -25,7 +25,7 @@ import (
 
 // Publish commits the files that Work has written, on the branch that the tasks were planned on. current is the table
 // as the catalog has it now, and results must come from one call of Tasks. Unless the whole step fails, Publish then
-// deletes the file lists of the tasks that succeeded.
+// deletes the lists of input files that Tasks has stored for the tasks that succeeded.
 func Publish(ctx context.Context, o Options, current *table.Table, results []TaskResult) (result.Step, error) {
 	if len(results) > 0 {
 		current = branchview.Table(current, results[0].Branch)
@@ -145,7 +145,8 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 }
 
 // selectResults returns one result per file group, since a task may have run several times. It prefers a success to a
-// failure, and reorders results. origin is any task of the expected plan; a result of another plan is an error.
+// failure, for which it sorts results in place. origin is any task of the expected plan; a result of another plan is an
+// error.
 //
 // If a selected result reports a failed integrity check, selectResults returns ErrIntegrity. Such a failure casts doubt
 // on all results, so call selectResults before committing any of them.

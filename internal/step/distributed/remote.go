@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// publishMargin is the time that a round reserves for its commit. The wait for workers ends this long before their
-	// output files are old enough for orphan removal.
+	// publishMargin is the time that a round reserves for committing the workers' output files. The wait for the
+	// workers ends this long before those files are old enough for orphan removal to delete them.
 	publishMargin = time.Hour
 	// maxOvertime is how long after the run's deadline compactor still waits for the workers of a round.
 	maxOvertime = time.Minute
@@ -56,8 +56,8 @@ type remoteWorkers struct {
 }
 
 // roundContext returns the context for one wait for the workers. The context ends shortly after the run's deadline, if
-// that applies, and always before the workers' files are old enough for orphan removal. Its cause is then
-// errRoundTimeout.
+// that applies, and always before the workers' files are old enough for orphan removal. After such a timeout, its cause
+// is errRoundTimeout.
 func (w remoteWorkers) roundContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	limit := gc.MinOrphanAge - publishMargin
 	if w.timeLeft != nil {
@@ -92,7 +92,7 @@ func (w remoteWorkers) Rewrite(ctx context.Context, tbl *table.Table, groups []p
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
-	case len(results) == 0 && timedOut && c.compaction.Tally.Commits() > 0: // A run that made progress is only deferred.
+	case len(results) == 0 && timedOut && c.compaction.Tally.Commits() > 0: // After progress, the rest is deferred.
 		return nil, cmp.Or(c.opts.Commit.BeforeRound(), errRoundTimeout)
 	case len(results) == 0 && timedOut:
 		return nil, errRoundTimeout

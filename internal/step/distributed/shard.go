@@ -29,8 +29,8 @@ type Shard struct {
 
 var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// Validate returns an error that wraps ErrUsage if Index is not between 0 and Count-1, or if Run cannot be part of a
-// file name.
+// Validate returns an error that wraps ErrUsage if Index is not between 0 and Count-1, if Run is not a plain ID that
+// can be part of a file name, or if Wait is negative.
 func (s Shard) Validate() error {
 	switch {
 	case s.Index < 0 || s.Index >= s.Count:
@@ -44,7 +44,7 @@ func (s Shard) Validate() error {
 }
 
 const (
-	// DefaultShardWait replaces a zero Shard.Wait.
+	// DefaultShardWait is how long the other shards wait for shard 0 to start the next round if Shard.Wait is zero.
 	DefaultShardWait = time.Hour
 	// shardPollInterval is how often a shard reads another shard's file.
 	shardPollInterval = 500 * time.Millisecond
@@ -56,7 +56,8 @@ const (
 )
 
 // silence returns how long shard 0 waits for a heartbeat before it continues without the silent shard. It is at most
-// half of Wait, so that the healthy shards do not give up on shard 0 while shard 0 waits for a dead shard.
+// half of s.Wait, the time for which the other shards wait for shard 0, so that the healthy shards do not give up on
+// shard 0 while shard 0 waits for a dead shard.
 func (s Shard) silence() time.Duration { return min(maxShardSilence, s.Wait/2) }
 
 // shardRound is the content of the file through which shard 0 assigns tasks to the shards. Shard 0 overwrites the file
@@ -69,7 +70,7 @@ type shardRound struct {
 }
 
 // shardStatus is the content of the file through which a shard other than shard 0 reports its progress. Each shard has
-// its own file, and overwrites it with every heartbeat. It responds to every round, even if it has no tasks, which
+// its own file, and overwrites it with every heartbeat. A shard responds to every round, even if it has no tasks, which
 // shows shard 0 that it is alive.
 type shardStatus struct {
 	Round     string       // the shardRound.ID that this status responds to
@@ -266,8 +267,8 @@ func (p *shardProcess) follow(ctx context.Context) error {
 }
 
 // respond runs this shard's tasks of the current round. While they run, it regularly writes the shard's status file,
-// which is both a heartbeat and the results so far. If shard 0 has moved on without this shard, respond cancels the
-// remaining tasks and returns nil.
+// which is both a heartbeat and the results so far. If shard 0 has started another round or ended without waiting for
+// this shard, respond cancels the remaining tasks and returns nil.
 func (p *shardProcess) respond(ctx context.Context) error {
 	var working errgroup.Group
 	defer working.Wait() //nolint:errcheck // The work is canceled, or its error has been returned.

@@ -19,16 +19,18 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// roundName is the name, within shardFiles, of the file that holds the shardRound.
+// roundName is the name of the file through which shard 0 assigns the tasks of a round to the shards. shardFiles turns
+// the name into a location.
 const roundName = "tasks"
 
-// resultsName returns the name, within shardFiles, of the file that holds a shard's shardStatus.
+// resultsName returns the name of the file through which the shard with the given index reports its heartbeats and
+// results. shardFiles turns the name into a location.
 func resultsName(index int) string { return fmt.Sprintf("results-%d", index) }
 
-// shardFiles reads and writes the files through which the shards of one compaction communicate. They are in the table's
-// metadata directory, where orphan removal eventually deletes them. Each is an Avro file containing one JSON string,
-// because some object stores restrict the file types in that directory. Storage is reopened for each file, because
-// credentials may expire in between.
+// shardFiles reads and writes the files through which the shards of one compaction communicate. They are in the
+// directory metadata of the table's location, where orphan removal eventually deletes them. Each is an Avro file
+// containing one JSON string, because some object stores restrict the file types in that directory. Storage is reopened
+// for each file, because credentials may expire in between.
 type shardFiles struct {
 	table  *table.Table
 	prefix string // start of each file's location, including the run ID

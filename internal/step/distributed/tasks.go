@@ -61,11 +61,11 @@ type TaskResult struct {
 	Succeeded       bool             `json:"succeeded,omitempty"`     // the task wrote its outputs
 	Ordered         bool             `json:"ordered,omitempty"`       // the outputs keep the row order of the inputs
 	Outputs         []OutputManifest `json:"outputs,omitempty"`       // manifests that list the new data files
-	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some of the group's files were not rewritten
+	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some files of the group were not rewritten
 	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
 	Error           string           `json:"error,omitempty"`         // why the task failed, or empty
 	IntegrityFailed bool             `json:"halt,omitempty"`          // Error is a failed integrity check
-	Checksum        string           `json:"sum,omitempty"`           // SHA-256 of the other fields
+	Checksum        string           `json:"sum,omitempty"`           // SHA-256 of the other fields, if Succeeded
 }
 
 // computeChecksum returns the value for r.Checksum, a digest of all other fields. It lets the committing process detect
@@ -178,7 +178,8 @@ func readOwnMetadata(ctx context.Context, current *table.Table, location string)
 }
 
 // layoutDigest returns the value for Task.Layout: a digest of the table's UUID, schema ID, partition spec, sort order
-// and properties. As long as it is unchanged, planning the same snapshot again yields the same file groups.
+// and properties. As long as it is unchanged, planning the same snapshot again with the same options yields the same
+// file groups.
 func layoutDigest(tbl *table.Table) string {
 	meta := tbl.Metadata()
 	return digestOf([]any{meta.TableUUID(), tbl.Schema().ID, meta.DefaultPartitionSpec(), meta.DefaultSortOrder(), tbl.Properties()})

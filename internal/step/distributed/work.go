@@ -21,7 +21,7 @@ import (
 
 // Work is the worker's part of a distributed compaction: it rewrites the file group of each task, up to
 // o.Compact.Parallel at a time. All tasks must belong to one plan, and current is the table as the catalog has it now.
-// Work reads the tasks' file lists, and no manifests.
+// Work reads no manifests: each task's input files are listed in a file that was stored with the task.
 //
 // Work does not acquire the claim or commit, so it can safely run anywhere, be killed, or run twice. Outputs that are
 // never published become orphan files.

@@ -15,8 +15,9 @@ const (
 	// retainedPerExpired decides when enough snapshots can expire to justify reading a long history: a scheduled run
 	// expires them once there is at least one for every five retained snapshots.
 	retainedPerExpired = 5
-	// maxDelay is the longest that a scheduled run leaves a snapshot that could expire, while it waits for more such
-	// snapshots. The value is far from the interval of any common job.
+	// maxDelay is how long scheduled runs may leave a snapshot that could expire, while they wait for more such
+	// snapshots. The first run after that time expires it. The value is deliberately not close to a common interval
+	// between runs, such as 12 or 24 hours.
 	maxDelay = 19 * time.Hour
 )
 

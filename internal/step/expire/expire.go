@@ -30,11 +30,13 @@ import (
 
 // Options configures Run. maintenance.ExpireOptions has the defaults and more details.
 type Options struct {
-	// OlderThan is the retention period. Older snapshots expire, unless they were current during this period.
+	// OlderThan is the retention period. Older snapshots expire, unless they were current during this period, or a ref,
+	// RetainLast or a streaming writer retains them.
 	OlderThan time.Duration
 	// Cutoff, if not zero, replaces OlderThan with a fixed time in the past.
 	Cutoff time.Time
-	// RetainLast is the number of snapshots that each branch retains regardless of age. At least one is retained.
+	// RetainLast is the number of snapshots that each branch retains regardless of age. At least one is retained. A
+	// branch's own min-snapshots-to-keep takes precedence.
 	RetainLast int
 	// SnapshotIDs, if not empty, expires exactly these snapshots instead of selecting them by age.
 	SnapshotIDs []int64
@@ -57,7 +59,7 @@ type Options struct {
 	KeepFiles    bool              // remove the snapshots from the metadata, but delete no file
 	SkipPurge    bool              // leave purging the trash to the orphan removal that follows
 	DryRun       bool              // report the plan, and change nothing
-	MetadataOnly bool              // a dry run only reports whether there is work, and finds no dead files
+	MetadataOnly bool              // a dry run only reports whether there is work, not which files to delete
 }
 
 // expiration holds the state of one Run.
@@ -75,8 +77,9 @@ type expiration struct {
 }
 
 // Run expires the snapshots of a table, deletes the files that only those snapshots referenced, and purges the trash.
-// It also finishes the deletes that earlier runs have left. tbl may have been loaded without the claim, because the
-// plan that is committed is made from a fresh load. The result describes the step also after an error.
+// It also finishes the deletes that earlier runs have left. With o.KeepFiles, it only expires the snapshots. tbl may
+// have been loaded without the claim, because the plan that is committed is made from a fresh load. The result
+// describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	tbl = branchview.Main(tbl)
@@ -152,8 +155,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 // err is the step's error so far, and the result replaces it.
 //
 // If the table itself writes to that location, the files pile up until the operator acts, so an otherwise successful
-// step fails with ErrPartial. So does the precheck of a scheduled run, which would otherwise skip the table. In all
-// other cases, including an ordinary dry run, reportOutside only adds a note.
+// step fails with ErrPartial. So does the dry run with MetadataOnly by which a scheduled run looks for work, because
+// the run would otherwise skip the table. In all other cases, including an ordinary dry run, reportOutside only adds a
+// note.
 func (e *expiration) reportOutside(err error) error {
 	advice, rep := e.cleanup.Advice(), &e.committer.Result
 	if advice.NeedsOperator && err == nil && (!e.opts.DryRun || e.opts.MetadataOnly) {
@@ -256,9 +260,9 @@ func affectedBranches(tbl *table.Table, plan expirationPlan) (views []*table.Tab
 	return views
 }
 
-// rejectLostDeletes stops an expiration that would destroy the evidence of a lost delete. That is a position delete whose
-// data file was already gone when it was committed, so that the deleted rows may survive in another file. Only the
-// history reveals such a delete and its rows. rejectLostDeletes returns ErrBroken if a remaining branch has one.
+// rejectLostDeletes stops an expiration that would destroy the evidence of a lost delete. That is a position delete
+// whose data file was already gone when it was committed, so that the deleted rows may survive in another file. Only
+// the history reveals such a delete and its rows. rejectLostDeletes returns ErrBroken if a remaining branch has one.
 //
 // A repeated call examines only the commits since the previous search, and only if plan may expire the parent of one of
 // them.
@@ -391,8 +395,8 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 }
 
 // prepareTrash runs before the commit, and returns ErrSkipped if the operator has required the trash and it cannot be
-// used. If the store is full, it first purges the due files of the trash, because the commit needs space too. wasFull
-// reports whether the store was full before that purge.
+// used. If the store is full, it first purges the files of the trash whose grace period has ended, because the commit
+// needs space too. wasFull reports whether the store was full before that purge.
 func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFull bool, _ error) {
 	if e.opts.KeepFiles {
 		return false, nil
@@ -432,7 +436,8 @@ func (c *expirationCommit) prepare(ctx context.Context, r *commit.Round) (commit
 }
 
 // Rebase selects again what expires, from the version tbl, and discards the previous selection. It returns
-// commit.ErrNothingToCommit if nothing is left to expire.
+// commit.ErrNothingToCommit if nothing is left to expire, and the error of rejectLostDeletes if the table's history
+// must be kept.
 func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err error) {
 	c.base = tbl
 	c.plan, err = c.expiration.selectMetadata(ctx, tbl, false)
@@ -442,9 +447,12 @@ func (c *expirationCommit) Rebase(ctx context.Context, tbl *table.Table) (err er
 	return c.expiration.rejectLostDeletes(ctx, tbl, c.plan)
 }
 
-// Stage returns the commit request for the plan. It first records the intent to delete the files of the expiring
-// snapshots, so that a later run can delete them after a crash. With KeepFiles, it instead withdraws any such intent
-// that an earlier run has recorded.
+// Stage returns the commit request for c.plan. It first tries to record in _compactor/cleanup.json that the files of
+// the expiring snapshots are to be deleted, so that a later run can delete them after a crash. A failure to record that
+// does not stop the commit.
+//
+// With KeepFiles, Stage instead removes the entries that earlier runs have recorded for those snapshots. A failure to
+// do so is returned and stops the commit, because a later expiration could delete the files.
 func (c *expirationCommit) Stage(ctx context.Context, tbl *table.Table) (_ table.TableCommit, _ commit.Change, err error) {
 	if e := c.expiration; e.opts.KeepFiles {
 		err = e.cleanup.Disclaim(ctx, tbl, c.plan.snapshots)

@@ -13,7 +13,7 @@ import (
 // enough for reports on storage, but it omits the safety checks that can stop a real expiration.
 type Forecast struct {
 	Expiring   map[int64]bool // IDs of the snapshots that would expire
-	ForStreams map[int64]bool // IDs of those that are old enough, but retained for streaming writers
+	ForStreams map[int64]bool // IDs of the snapshots that are old enough, but stay for streaming writers
 	// BlockedBy names the setting that prevents an expiration from deleting any file, such as "gc.enabled", or is
 	// InvalidRetention. The maps are then empty. It is "" if nothing prevents that.
 	BlockedBy string

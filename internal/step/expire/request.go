@@ -53,7 +53,7 @@ func (r snapshotRemoval) Apply(b *table.MetadataBuilder) error {
 	return b.RemoveSnapshots(r.localIDs, false) //nolint:wrapcheck // The caller adds the context.
 }
 
-// MarshalJSON encodes the single-snapshot update.
+// MarshalJSON encodes r as it is sent to a server: as an update that removes one snapshot.
 func (r snapshotRemoval) MarshalJSON() ([]byte, error) { return json.Marshal(r.Update) } //nolint:wrapcheck // A transparent decorator.
 
 // newRequest builds the commit request for a plan. It asserts every known ref, so the commit
@@ -163,9 +163,9 @@ func (c expirationChange) IsApplied(_ context.Context, _ commit.Request, current
 	return !present, 0, nil
 }
 
-// CheckBeforeSend returns ErrConflict if a branch or tag differs between base, on which the plan was made, and current, which
-// was loaded just before the request is sent. The request asserts every known ref, but it cannot assert that no ref was
-// added. A catalog would silently drop a new ref together with its expiring snapshot.
+// CheckBeforeSend returns ErrConflict if a branch or tag differs between base, on which the plan was made, and current,
+// which was loaded just before the request is sent. The request asserts every known ref, but it cannot assert that no
+// ref was added. A catalog would silently drop a new ref together with its expiring snapshot.
 func (expirationChange) CheckBeforeSend(base, current *table.Table) error {
 	if difference := describeRefChange(base.Metadata(), current.Metadata()); difference != "" {
 		return fmt.Errorf("%s, although the claim is held; nothing was expired: %w", difference, outcome.ErrConflict)

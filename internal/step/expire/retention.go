@@ -265,8 +265,8 @@ func leavesGap(meta table.Metadata, plan expirationPlan) bool {
 	return slices.ContainsFunc(plan.ids(), func(id int64) bool { return path[id] })
 }
 
-// afterCutoff reports whether timestampMs is less than maxAge milliseconds before now, or later. If maxAge is zero, the
-// result is always false, even for a timestamp from a writer whose clock is ahead.
+// afterCutoff reports whether timestampMs is within a retention period of maxAge milliseconds, that is, later than now
+// minus maxAge. If maxAge is zero, the result is always false, even for a timestamp from a writer whose clock is ahead.
 func afterCutoff(timestampMs, maxAge int64, now time.Time) bool {
 	return maxAge > 0 && now.UnixMilli()-timestampMs < maxAge
 }

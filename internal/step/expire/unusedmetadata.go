@@ -12,8 +12,9 @@ import (
 )
 
 // manifestUsage records which partition specs the manifests of the retained snapshots use, and whether any of them is a
-// delete manifest. That decides which specs and schemas can be removed. It only grows, so the plan under the claim
-// reads only the manifest lists that are new since the first plan.
+// delete manifest. That decides which specs and schemas can be removed. An expiration selects its snapshots before it
+// acquires the claim, and again under the claim. It reuses one manifestUsage, so that it reads only the new manifest
+// lists the second time.
 type manifestUsage struct {
 	read       history.Set  // the snapshots whose manifest lists were read
 	specs      map[int]bool // IDs of the specs in use
@@ -38,8 +39,9 @@ func (u *manifestUsage) add(ctx context.Context, tbl *table.Table, snapshots []t
 	return err
 }
 
-// unusedMetadata returns the schemas and partition specs that can be removed. usedSpecs holds the
-// specs of the retained manifests, and hasDeletes is true if any of them is a delete manifest.
+// unusedMetadata returns the schemas and partition specs that can be removed. kept are the retained snapshots,
+// usedSpecs has the spec IDs of their manifests, and hasDeletes is true if one of those is a delete manifest. It adds
+// the default spec to usedSpecs. It returns no schemas if a retained snapshot has no schema ID.
 //
 // A spec is unused if it is not the default and no retained manifest uses it. A schema is unused if
 // it is not current, no retained snapshot uses it, and each of its column names and types also

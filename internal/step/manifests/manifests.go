@@ -26,17 +26,18 @@ type Options struct {
 	Where      string
 	DryRun     bool
 
-	// SmallFileBytes is the size below which a data file is small. If few entries are for small files, they go into a
-	// manifest of their own, which keeps the next compaction from copying the others. See manifest.Writer.Separate.
+	// SmallFileBytes is the size below which a data file is small. If only a few entries are for small files, they go
+	// into a manifest of their own. The next compaction replaces those files, and then need not copy the other entries.
+	// See manifest.Writer.Separate.
 	SmallFileBytes int64
 	// Cold lists manifests that an earlier run has checked for errors. Run checks them again only if it merges them. It
 	// may be nil.
 	Cold *snapshot.Cold
 }
 
-// Run merges the small manifests of tbl's current snapshot, and rewrites the malformed ones. tbl may be a view of
-// another branch than main. It may have been loaded without the claim, because it only determines whether there is
-// work: Run reloads the table and plans again under the claim.
+// Run merges the small manifests of tbl's current snapshot, and rewrites the malformed ones. That snapshot may be the
+// head of another branch than main; see package branchview. tbl may have been loaded without the claim, because it only
+// determines whether there is work: Run reloads the table and plans again under the claim.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.TargetSize = cmp.Or(o.TargetSize, DefaultTargetSize)
 	o.Memory = cmp.Or(o.Memory, 1<<30)

@@ -21,13 +21,13 @@ import (
 // group is a set of manifests to merge. They have the same partition spec and content type.
 type group struct {
 	result.ManifestGroup
-	manifests []iceberg.ManifestFile // sorted by lower partition bound
+	manifests []iceberg.ManifestFile // sorted by lower partition bound, until plan.take reorders them
 	content   iceberg.ManifestContent
 }
 
-// A manifest is small if it is below smallManifestRatio of the target size. A merge must reduce the number of manifests
-// by at least minManifestsSaved. A compaction leaves two manifests, so with a lower limit, every compaction would
-// trigger a merge.
+// A manifest is small if it is below smallManifestRatio of the target size. Small manifests are merged only if that
+// reduces their number by at least minManifestsSaved. A compaction of data files leaves two manifests, so with a lower
+// limit, every compaction would trigger a merge.
 const (
 	smallManifestRatio = 0.75
 	minManifestsSaved  = 2
@@ -46,7 +46,7 @@ type plan struct {
 	malformed map[string]string
 }
 
-// inputs returns the manifests of all groups.
+// inputs returns all manifests that the plan merges.
 func (p plan) inputs() (manifests []iceberg.ManifestFile) {
 	for _, g := range p.groups {
 		manifests = append(manifests, g.manifests...)
@@ -75,8 +75,9 @@ func (p plan) addTo(step *result.Step) {
 // opens a manifest only to validate or filter it. If only is not nil, newPlan considers just the manifests with those
 // paths, and ignores o.Where.
 //
-// Repeated runs converge, because a merge fills its outputs to the target size. Per group, only the last output stays
-// small, and possibly a separate manifest for small data files.
+// Repeated runs do not merge the same entries forever, because a merge fills its outputs to the target size. Per
+// partition spec and content type, only the last output stays small, and possibly a separate manifest for small data
+// files.
 func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]bool) (plan, error) {
 	snap := tbl.CurrentSnapshot()
 	if snap == nil {
@@ -130,14 +131,14 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 // content type. malformed has the candidates that must be rewritten in any case, by path. target is the desired size in
 // bytes.
 //
-// Two rules avoid merges that cost more than they gain. A manifest with more than twice as many entries as all smaller
-// ones together is held back, as in the tiers of data files. And if merging the rest would eliminate fewer than
-// minManifestsSaved manifests, only the malformed ones are rewritten.
+// Two rules avoid merges that cost more than they gain. The largest manifest is held back as long as it has more than
+// twice as many entries as the others together, as in the tiers of data files. And if merging the rest would eliminate
+// fewer than minManifestsSaved manifests, only the malformed ones are rewritten.
 //
 // For example, take a target of 8 MiB, one manifest of 4 MiB with 40,000 entries, and ten of 8 KiB with 5 entries each.
-// Their tier sizes are 40,001 and ten times 6. The large manifest is held back, because 40,001 exceeds 2 × 60. The
-// other ten become one manifest, which eliminates nine. If there were only two of them, a merge would eliminate just
-// one, so there would be no group.
+// Each header counts as one more entry, which gives 40,001 and ten times 6. The large manifest is held back, because
+// 40,001 exceeds 2 × 60. The other ten become one manifest, which eliminates nine. If there were only two of them, a
+// merge would eliminate just one, so there would be no group.
 func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, target int64) []group {
 	type kind struct {
 		spec    int
@@ -172,9 +173,9 @@ func groupManifests(small []iceberg.ManifestFile, malformed map[string]string, t
 	return groups
 }
 
-// tierSize returns the size by which manifests are compared when they are divided into tiers: the number of live
-// entries, plus one for the header. The length in bytes would mislead, because it includes the header and the entries
-// of removed files.
+// tierSize returns the size that decides whether a manifest is so much larger than the others that it is held back from
+// a merge: the number of live entries, plus one for the header. The length in bytes would mislead, because it includes
+// the header and the entries of removed files.
 func tierSize(m iceberg.ManifestFile) int64 { return 1 + int64(max(0, manifest.CountEntries(m))) }
 
 // newGroup returns the group that merges the given manifests. It sets Expected, the estimated number of output
@@ -202,15 +203,17 @@ func newGroup(spec int, content iceberg.ManifestContent, manifests []iceberg.Man
 	return g
 }
 
-// take selects the work of one round. It returns a plan with the first manifests of p whose mergeCost adds up to about
-// budget, and the paths of the manifests that are left for later rounds.
+// take selects the work of one round. budget is the amount of work that the round should do, as mergeCost estimates it.
+// take returns a plan with the first manifests of p whose costs add up to about budget, and the paths of the manifests
+// that are left for later rounds.
 //
 // created has the paths of the manifests that earlier rounds wrote. Those come last in their group. Otherwise, each
 // round could spend its budget on copying the output of the round before it.
 //
-// For example, a manifest of 100 KiB with 1,000 entries costs 8,192 + 102,400 + 100,000 = 210,592. With a MaxHold of 15
-// seconds, the first budget is 30 MiB, which pays for 149.4 such manifests. Of a group of 400, the round takes 150 and
-// leaves 250. Of a group of 151, it takes all, because no later round would merge a single manifest.
+// For example, a manifest of 100 KiB with 1,000 entries costs 8,192 + 102,400 + 100,000 = 210,592. If a round may hold
+// the claim for 15 seconds, the first budget is 30 MiB, which pays for 149.4 such manifests. Of a group of 400, the
+// round takes 150 and leaves 250. Of a group of 151, it takes all, because no later round would merge a single
+// manifest.
 func (p plan) take(budget float64, created map[string]int64) (plan, map[string]bool) {
 	var groups []group
 	rest := make(map[string]bool)

@@ -45,7 +45,7 @@ func newRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o O
 	}, err
 }
 
-// run writes the new manifests for every group of p, and records them in r.written. It commits nothing.
+// run merges the manifests that p has selected, and records the new manifests in r.written. It commits nothing.
 func (r *rewrite) run(ctx context.Context, p plan) error {
 	for _, g := range p.groups {
 		out, err := r.snapshot.Writer(g.SpecID, g.content, r.opts.TargetSize)
@@ -63,8 +63,8 @@ func (r *rewrite) run(ctx context.Context, p plan) error {
 	return nil
 }
 
-// merge copies the live entries of g's manifests to out. It sorts as many entries at a time by partition as fit in
-// memory, so that each new manifest covers few partitions and queries can skip the others.
+// merge copies the live entries of g's manifests to out. It sorts them by partition, as many at a time as fit in a
+// quarter of the memory budget, so that each new manifest covers few partitions and queries can skip the others.
 //
 // For example, with 1 GiB of memory, 256 MiB of entries are sorted at a time. A manifest of 100 KiB with 1,000 entries
 // is estimated at 1,400 KiB, so a group of 400 such manifests is read, sorted and written in batches of 187, 187 and
@@ -151,8 +151,8 @@ func (r *rewrite) checkInputs(tbl *table.Table) error {
 	return nil
 }
 
-// stage writes a manifest list in which the new manifests replace the inputs, and builds the commit
-// request. The set of live files does not change.
+// stage writes a manifest list in which the merged manifests replace the original ones, and builds the commit request.
+// The set of live files does not change.
 func (r *rewrite) stage(ctx context.Context, tbl *table.Table, files *tableio.Files, now time.Time, summary iceberg.Properties) (table.TableCommit, error) {
 	snapshot, err := manifest.Begin(ctx, tbl, files)
 	if err != nil {

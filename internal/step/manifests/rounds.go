@@ -12,23 +12,26 @@ import (
 )
 
 const (
-	// assumedMergeCostPerSecond is the speed, in units of mergeCost, that is assumed for sizing the first round. It
-	// amounts to about 10,000 entries per second. Later rounds use the measured speed.
+	// assumedMergeCostPerSecond is the speed of merging manifests that is assumed when deciding how many the first
+	// round takes. It is in the unit of mergeCost, and amounts to about 10,000 entries per second. Later rounds use the
+	// measured speed.
 	assumedMergeCostPerSecond = 2 << 20
-	// minRoundCost is the smallest budget of a round, in units of mergeCost. It keeps a very short MaxHold from causing
-	// a commit for every few manifests.
+	// minRoundCost is the least work that a round is planned to do, in the unit of mergeCost. It keeps a very short
+	// limit on holding the claim (commit.Config.MaxHold) from causing a commit for every few manifests.
 	minRoundCost = 1 << 20
-	// minRoundManifests is how many manifests of a group a round merges at least, even if they exceed its budget. A
-	// round's output includes a small manifest that must be merged again, so fewer inputs might make no progress.
+	// minRoundManifests is the fewest manifests that a round merges with each other, if that many are left, even if the
+	// round then takes longer than planned. A round's output includes a small manifest that must be merged again, so
+	// fewer inputs might make no progress.
 	minRoundManifests = 4
-	// A round is sized to take holdShare of MaxHold, and gets at most maxRoundGrowth times the budget of the previous
-	// round.
+	// After the first round, each round is sized to take the fraction holdShare of the time for which it may hold the
+	// claim (commit.Config.MaxHold). It is given at most maxRoundGrowth times as much work as the previous round.
 	holdShare      = 0.8
 	maxRoundGrowth = 4
 )
 
-// rounds is the commit.Work of the step. It divides the merge into rounds that each take about MaxHold, the time for
-// which compactor may keep other writers waiting for the claim.
+// rounds is the commit.Work of the manifests step. It divides the merge into rounds that each take about
+// commit.Config.MaxHold, the time for which compactor may keep other writers waiting for the claim. Without that limit,
+// there is a single round.
 type rounds struct {
 	committer *commit.Committer
 	opts      Options
@@ -45,8 +48,8 @@ type rounds struct {
 // Pending reports whether the previous round has left manifests to merge.
 func (rs *rounds) Pending(context.Context) (bool, error) { return len(rs.pending) > 0, nil }
 
-// Prepare plans on the round's version of the table, merges as many manifests as the budget allows, and verifies the
-// result. It returns nil if nothing is left to merge.
+// Prepare plans on the round's version of the table, merges as many manifests as are expected to fit in the time for
+// one round, and verifies the result. It returns nil if nothing is left to merge.
 func (rs *rounds) Prepare(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
 	planned, err := newPlan(ctx, r.Table, rs.opts, rs.pending)
 	if err != nil {
@@ -94,7 +97,8 @@ func (c *mergeCommit) Stage(ctx context.Context, tbl *table.Table) (table.TableC
 	return staged, c.round.NewSnapshot(), err
 }
 
-// Committed adds the round to the report, and sets the remaining manifests and the budget for the next round.
+// Committed adds the round to the report, and records which manifests remain. From the time that this round took, it
+// sets how much work the next round does.
 func (c *mergeCommit) Committed(snapshotID int64) {
 	w := c.rounds
 	c.round.Result.SnapshotID = &snapshotID
@@ -138,6 +142,6 @@ func (c *mergeCommit) Committed(snapshotID int64) {
 	}
 }
 
-// Unused returns all files that earlier commit attempts wrote, so that they are deleted. Each attempt writes its own
-// manifest list, so the committed snapshot references none of them.
+// Unused returns all of superseded, the manifest lists that failed commit attempts wrote, so that they are deleted.
+// Each attempt writes its own list, so the committed snapshot references none of them.
 func (*mergeCommit) Unused(superseded []string) []string { return superseded }

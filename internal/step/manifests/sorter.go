@@ -29,7 +29,8 @@ type sortableEntry struct {
 	partition []any // the entry's partition values in the order of the spec, normalized for scalar.Compare
 }
 
-// add adds an entry and writes the batch if it is full. It is safe for concurrent use.
+// add buffers an entry. Once the buffer reaches its memory limit, add sorts and writes the buffered entries. It is safe
+// for concurrent use.
 func (s *entrySorter) add(ctx context.Context, e iceberg.ManifestEntry) error {
 	values := e.DataFile().Partition()
 	partition := make([]any, 0, s.spec.NumFields())

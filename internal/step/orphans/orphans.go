@@ -19,9 +19,9 @@ import (
 	"compactor/internal/store"
 )
 
-// Run purges the due files of a table's trash, and then finds and removes the table's orphans. tbl may have been loaded
-// without the claim, because the orphans are checked again under the claim before they are deleted. The result
-// describes the step also after an error.
+// Run purges the files of a table's trash whose grace period has ended, and then finds and removes the table's orphans.
+// tbl may have been loaded without the claim, because the orphans are checked again under the claim before they are
+// deleted. The result describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
 	ctx = catalog.WithLocations(ctx, o.Locations)
 	head := tbl.CurrentSnapshot()
@@ -43,8 +43,8 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 }
 
 // search finds the orphans of tbl, deletes them unless this is a dry run, and adds the counts to the committer's
-// result. It also aborts abandoned uploads. head matters only with o.Measure: it is the snapshot whose files count as
-// live data, or nil.
+// result. It also aborts abandoned multipart uploads. head matters only with o.Measure: it is the snapshot whose files
+// count as live data, or nil.
 func search(ctx context.Context, committer *commit.Committer, tbl *table.Table, head *table.Snapshot, o gc.OrphanOptions) (err error) {
 	plan := gc.NewOrphans(committer.Ownership, o, committer.Log)
 	if o.Measure {
@@ -95,8 +95,8 @@ func remove(ctx context.Context, committer *commit.Committer, plan *gc.Orphans, 
 	return committer.Conclude(outcome.Done, result.OrphansDeleted)
 }
 
-// rounds is the commit.Work that deletes orphans. Between rounds, it copies a chunk of orphans to the trash without the
-// claim. In each round, it deletes the copied files under the claim, and commits nothing.
+// rounds is the commit.Work that deletes orphans. In each round, it deletes orphans under the claim, and commits
+// nothing. If the trash is used, it copies them there between the rounds, without the claim.
 type rounds struct {
 	committer *commit.Committer
 	plan      *gc.Orphans
@@ -159,7 +159,8 @@ func (rs *rounds) deleteBatch(ctx context.Context, deadline time.Time) error {
 	return err
 }
 
-// report adds files that could not be copied to the trash, or deleted, to the step's result.
+// report adds failures to the step's result. They are the orphans for which the copy to the trash or the delete has
+// failed.
 func (rs *rounds) report(failures []store.DeleteFailure) {
 	for _, f := range failures {
 		rs.committer.Result.AddFailedFile(f.Path, f.Err)

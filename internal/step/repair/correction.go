@@ -12,8 +12,8 @@ import (
 	"compactor/internal/iceberg/deletefile"
 )
 
-// correction holds the true values for the fields of a manifest entry that the check found to be wrong. A nil or zero
-// field means that the entry's own value stays.
+// correction holds the true values for the fields of a manifest entry that package check found to be wrong. A nil or
+// zero field means that the entry's own value stays.
 type correction struct {
 	size, count *int64                      // file size in bytes, and record count
 	metrics     map[int]check.ColumnMetrics // by field ID
@@ -23,8 +23,8 @@ type correction struct {
 	newRowIDs   bool                        // clear the first row ID, so that the commit assigns a new range
 }
 
-// add copies the true values from f into c. It returns false if f is not a kind of problem that correcting the entry
-// fixes.
+// add stores in c the correction that the finding f calls for, such as the true file size. It returns false if f is not
+// a kind of problem that correcting the manifest entry fixes.
 func (c *correction) add(f check.Finding) bool {
 	switch f.Kind {
 	case check.WrongSize:
@@ -52,11 +52,12 @@ func (c *correction) add(f check.Finding) bool {
 	return true
 }
 
-// apply returns a view of df that has the corrected values. It does not modify df.
+// apply returns a wrapper of df that reports the corrected values instead of the recorded ones. It does not modify df.
 func (c *correction) apply(df iceberg.DataFile) iceberg.DataFile { return correctedFile{df, *c} }
 
-// correctedFile is an iceberg.DataFile with a correction applied. It corrects only the column metrics that the entry
-// already has, and adds none, which honors the writer's metrics mode.
+// correctedFile wraps the iceberg.DataFile of a manifest entry, and reports the true values in place of those that the
+// entry has wrong. It corrects only the column metrics that the entry already has, and adds none, which honors the
+// writer's metrics mode.
 type correctedFile struct {
 	iceberg.DataFile
 
@@ -92,8 +93,8 @@ func (f correctedFile) SplitOffsets() []int64 {
 }
 
 // FirstRowID returns nil if the file needs new row IDs, which makes the commit assign a new range. That is the case if
-// its range overlaps another file's, or if its corrected row count exceeds the recorded count for which its range was
-// assigned.
+// the file's range of row IDs overlaps another file's, or if the file has more rows than its entry recorded, so that
+// its range is too short.
 func (f correctedFile) FirstRowID() *int64 {
 	if f.actual.newRowIDs || f.Count() > f.DataFile.Count() {
 		return nil
@@ -135,7 +136,7 @@ func (f correctedFile) counts(recorded map[int]int64, count func(check.ColumnMet
 
 // minBoundBytes is the length to which a corrected bound is truncated, unless the recorded bound was longer. It matches
 // Iceberg's default metrics mode, truncate(16). No number or UUID is longer, so only strings and binary values are
-// truncated.
+// truncated. The bounds of file_path in a position delete file are never truncated.
 const minBoundBytes = 16
 
 // bounds returns a copy of recorded, the lower or upper bounds by field ID, with the wrong values corrected. bound

@@ -15,9 +15,9 @@ import (
 	"compactor/internal/trash"
 )
 
-// DiscardCommits moves metadata files that the operator has declared to be failed commits to the trash, for a week.
-// Until then, such files can stop maintenance, because they look like commits through another catalog. The files that
-// only those commits reference become orphans.
+// DiscardCommits moves metadata files that the operator has declared to be failed commits to the trash, where they stay
+// for a week. As long as such files are in place, they can stop maintenance, because they look like commits through
+// another catalog. The files that only those commits reference become orphans.
 //
 // names holds file names or full locations. DiscardCommits commits nothing, and ignores all options except DryRun.
 func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, names []string, o Options) (result.Step, error) {

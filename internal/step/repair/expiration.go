@@ -24,11 +24,12 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// expiration is the second commit of a repair, which expires the broken snapshots and deletes no files.
+// expiration is the optional second commit of a repair. After the first commit has fixed or rolled back the branch, it
+// expires the old snapshots that are still broken, such as those with a missing manifest. It deletes no files.
 //
-// It is validated before the first commit is made. That matters if the first commit puts a compaction's inputs back:
-// the compaction's snapshot still records them as removed, so another engine's expiration could delete them until this
-// commit has succeeded.
+// The expiration is validated before the first commit is made. That matters if the first commit undoes a compaction by
+// adding its input files to the table again. The compaction's snapshot still records those files as removed, so another
+// engine could delete them when it expires that snapshot.
 type expiration struct {
 	committer *commit.Committer
 	opts      Options
@@ -43,26 +44,29 @@ func newExpiration(committer *commit.Committer, o Options) *expiration {
 	return &expiration{committer: committer, opts: o, isRequested: o.Drops.ExpireBroken}
 }
 
-// adopt looks among findings for an earlier repair that made its first commit, but did not expire the broken snapshots.
-// If there is one, adopt marks the expiration as requested, so that this repair finishes the job. It returns the other
-// findings.
+// adopt looks among findings for an unfinished repair: an earlier repair that fixed the branch, but did not go on to
+// expire the broken snapshots. If there is one, adopt marks the expiration as requested, so that this repair finishes
+// the job. It returns the other findings.
 func (e *expiration) adopt(findings []check.Finding) []check.Finding {
 	others := slices.DeleteFunc(slices.Clone(findings), func(f check.Finding) bool { return f.Kind == check.UnfinishedRepair })
 	e.isRequested = e.isRequested || len(others) < len(findings)
 	return others
 }
 
-// follows reports whether the broken snapshots are to be expired after the repair's first commit, which first
-// describes. The expiration must have been requested, and first must leave no errors or unchecked files. While the
-// branch is still broken, its history may be the only way to recover.
+// follows reports whether a repair goes on to expire the broken snapshots. first is the report of the commit that comes
+// before, which fixes or rolls back the branch. The expiration must have been requested, and first must show no
+// remaining errors, unchecked files or Obstacle. While the branch is still broken, its history may be the only way to
+// recover.
 func (e *expiration) follows(first *result.Repair) bool {
 	return e.isRequested && remainingError(first) == nil
 }
 
-// findObstacle checks, before a repair's first commit, that the expiration can follow it. first describes that commit.
-// The result is the reason why first must not be committed to tbl, or "" if it may be. The reason is either that the
-// requested expiration would be rejected, or that first puts files back and no expiration would follow. It reads no
-// files.
+// findObstacle checks that a repair will not get stuck between its two commits: the one that fixes or rolls back the
+// branch, and the one that expires the broken snapshots. first is the report of the planned first commit. findObstacle
+// returns the reason why that commit must not be made on tbl, or "" if it may be. It reads no files.
+//
+// There are two reasons. The requested expiration may be one that package expire would reject. Or first may undo a
+// compaction, which is safe only if the expiration follows, although none would.
 func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string {
 	switch {
 	case e.follows(first):
@@ -76,9 +80,9 @@ func (e *expiration) findObstacle(tbl *table.Table, first *result.Repair) string
 	return ""
 }
 
-// describeExpirationObstacle returns the message for an operator whose repair cannot proceed, because expiring the broken
-// snapshots would fail with err. first describes the repair's first commit. Where possible, the message says how to
-// proceed.
+// describeExpirationObstacle returns the message for an operator whose repair cannot proceed, because expiring the
+// broken snapshots would fail with err. first is the report of the fixes that would have been committed before the
+// expiration. Where possible, the message says how to proceed.
 func describeExpirationObstacle(err error, first *result.Repair) string {
 	cause := outcome.Message(err)
 	if outcome.LimitationOf(err) == outcome.LimitationGCDisabled {
@@ -94,9 +98,11 @@ func describeExpirationObstacle(err error, first *result.Repair) string {
 	}
 }
 
-// plan returns the broken snapshots to expire, and notes for the report. It assumes that the repair's first commit,
-// which first describes, is applied to tbl; pass an empty report if tbl already has that commit. An error says why the
-// snapshots cannot expire. It reads no files.
+// plan returns the broken snapshots to expire, and notes for the report. An error says why the snapshots cannot expire.
+// It reads no files.
+//
+// first is the report of the commit that fixes or rolls back the branch. plan works as if tbl already had that commit.
+// If tbl really has it, pass an empty report.
 func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Snapshot, notes []string, _ error) {
 	meta, err := simulate(tbl, first)
 	if err != nil {
@@ -109,7 +115,8 @@ func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Sna
 		isLost := func(f check.Finding) bool { return !f.IsRestorable() && slices.Contains(f.Refs, ref.Name) }
 		switch isRepaired := ref.Name == branchview.Name(tbl); {
 		case isRepaired && slices.Contains(damage.Unreadable, ref.SnapshotID):
-			damage.Unreadable = append(damage.Unreadable, *history.Head(tbl)) // Commits since the survey have inherited the problem.
+			// Commits since the survey have inherited the problem.
+			damage.Unreadable = append(damage.Unreadable, *history.Head(tbl))
 		case !isRepaired && ref.IsBranch() && ref.Status != check.Intact && slices.ContainsFunc(e.surveyed.Findings, isLost):
 			damage.BrokenBranches = append(damage.BrokenBranches, ref.Name)
 			notes = append(notes, "branch "+ref.Name+" is broken too, so its history stays until it is repaired")
@@ -140,8 +147,8 @@ func (e *expiration) plan(tbl *table.Table, first *result.Repair) (_ []table.Sna
 }
 
 // checkCopies returns an error if an unreadable snapshot might be recovered instead of expired. That is the case if a
-// broken manifest or manifest list has an earlier version that the operator could restore, or if the search for such
-// versions failed. IgnoreVersions disables the check.
+// broken manifest or manifest list has an earlier version in storage that the operator could restore, or if the search
+// for such versions failed. Drops.IgnoreVersions disables the check.
 func (e *expiration) checkCopies() error {
 	if e.opts.Drops.IgnoreVersions || len(e.surveyed.Unreadable) == 0 {
 		return nil
@@ -165,17 +172,20 @@ func (e *expiration) options(snapshots []table.Snapshot) expire.Options {
 	}
 }
 
-// record stores the IDs of the unreadable snapshots in the table's location, if they are to expire after the first
-// commit, which first describes. If the process ends between the two commits, the stored IDs let package check report
-// the unfinished repair. A repair that only puts files back needs no record, because its snapshot's summary shows that.
+// record notes in a file in the table's location that a repair is about to expire the snapshots whose manifests are
+// unreadable. It is called before the commit that fixes or rolls back the branch, whose report is first. If the process
+// ends between that commit and the expiration, the file lets package check report the unfinished repair.
+//
+// record writes nothing unless such snapshots are to expire. A repair that only undoes a compaction needs no file,
+// because its snapshot's summary shows that. A failure to write is only logged, and does not stop the repair.
 func (e *expiration) record(ctx context.Context, tbl *table.Table, first *result.Repair) {
 	if e.follows(first) && len(e.surveyed.Unreadable) > 0 {
 		e.updateRecord(ctx, tbl, func(r records.Record) error { return r.Write(ctx, e.surveyed.Unreadable) })
 	}
 }
 
-// updateRecord calls update with the stored record of an unfinished repair, to write or remove it. A failure is only
-// logged: without the record, check --all-snapshots still finds the unreadable snapshots.
+// updateRecord opens the file that marks a repair of tbl as unfinished, and calls update to write or remove it. A
+// failure is only logged: without the file, check --all-snapshots still finds the unreadable snapshots.
 func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update func(records.Record) error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err == nil {
@@ -186,8 +196,9 @@ func (e *expiration) updateRecord(ctx context.Context, tbl *table.Table, update 
 	}
 }
 
-// run expires the broken snapshots after the repair's first commit, which rep describes. It adds the expired snapshots
-// and its notes to rep. A dry run adds the snapshots that would expire, and commits nothing.
+// run expires the broken snapshots, once the repair has fixed or rolled back the branch. rep is the repair's report so
+// far, to which run adds the expired snapshots and its notes. A dry run adds the snapshots that would expire, and
+// commits nothing.
 func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 	// pending is what the table does not contain yet: the first commit in a dry run, and otherwise nothing.
 	committer, pending := e.committer, rep
@@ -237,9 +248,10 @@ func (e *expiration) run(ctx context.Context, rep *result.Repair) (err error) {
 	return nil
 }
 
-// simulate returns the metadata that the table would have after the repair's first commit, which first describes, on
-// tbl's branch. It lets a repair plan the expiration, or check a rollback's target, before it commits anything. If that
-// commit adds a snapshot, the simulated snapshot has a random ID and no files.
+// simulate returns the metadata that the table would have once the planned fixes or the planned rollback are committed
+// to tbl's branch. first is the report of that planned commit. simulate lets a repair plan the expiration of broken
+// snapshots, or check a rollback's target, before it commits anything. If that commit adds a snapshot, the simulated
+// snapshot has a random ID and no files.
 func simulate(tbl *table.Table, first *result.Repair) (table.Metadata, error) {
 	meta := branchview.Main(tbl).Metadata()
 	switch {

@@ -14,8 +14,8 @@ func isMissingManifest(f check.Finding) bool {
 	return f.Kind == check.Missing && f.FileType == check.Manifest && f.Repairable
 }
 
-// splitMissing divides manifests into those that exist and those that the check found missing. A plan leaves the
-// missing manifests out of its new snapshot.
+// splitMissing divides manifests into those that exist and those that package check has reported as missing. A repair
+// leaves the missing manifests out of its new snapshot.
 func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missing []iceberg.ManifestFile) {
 	paths := map[string]bool{}
 	for _, f := range p.findings {
@@ -32,8 +32,9 @@ func (p *planner) splitMissing(manifests []iceberg.ManifestFile) (present, missi
 }
 
 // dropManifests sets p.dropped to the missing manifests whose live entries the repair gives up, and adds their rows to
-// the report's counts. The numbers come from the manifest list, which is the only remaining record of them. Nothing is
-// lost with a manifest that had no live entries, or whose entries are made up for by undoing a rewrite.
+// the report's counts. The numbers come from the manifest list, which is the only remaining record of those entries. A
+// missing manifest is omitted if it had no live entries, or if the repair recovers its rows by undoing the rewrite that
+// wrote it.
 func (p *plan) dropManifests() {
 	p.dropped = slices.DeleteFunc(slices.Clone(p.head.missing), func(m iceberg.ManifestFile) bool {
 		return manifest.HasNoLiveEntries(m) || (p.planner.opts.ExpireBroken && p.putBack.manifests[m.FilePath()])

@@ -31,12 +31,13 @@ func hasFiles(ctx context.Context, files *store.FS, dir string) bool {
 	return false
 }
 
-// unmountedDir returns a local directory from which the plan drops missing files, and in which no file at all is
-// visible, or "" if there is none. Such a directory may be on a volume that this machine has not mounted: unlike a
-// wrong bucket, an unmounted volume reports its files as not found.
+// unmountedDir guards against dropping files that only seem to be missing. It returns a local directory from which the
+// plan drops missing files, and in which no file at all is visible, or "" if there is none. Such a directory may be on
+// a volume that this machine has not mounted: unlike a wrong bucket, an unmounted volume reports its files as not
+// found.
 //
-// Directories in the table's own location are exempt. If that location is unavailable, the table does not load, or the
-// limit on missing files stops the repair.
+// Directories in the table's own location are exempt. If that location is unavailable, the table does not load, or
+// Drops.MaxMissingRatio stops the repair.
 func (p *plan) unmountedDir() string {
 	for _, f := range p.fixed {
 		dir, _ := path.Split(f.File)

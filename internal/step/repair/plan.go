@@ -11,8 +11,8 @@ import (
 	"compactor/internal/result"
 )
 
-// removal says why a plan removes a manifest entry, or is empty (kept) if the entry stays. The value is the action that
-// the report shows.
+// removal says why a repair removes a manifest entry, in the words that the report shows as the fix. The empty value,
+// kept, means that the entry stays.
 type removal string
 
 const (
@@ -47,8 +47,8 @@ type plan struct {
 	previous, current attempt
 }
 
-// decide fills in the plan from the findings: which entries are corrected, removed or put back, which findings that
-// fixes, and which operation the new snapshot has. It does no I/O.
+// decide fills in the plan from the findings of package check. It chooses the manifest entries to correct, remove or
+// add again, reports each finding as fixed or as remaining, and sets the operation of the new snapshot. It does no I/O.
 func (p *plan) decide() {
 	// Note on each entry what the check found, and collect its corrections.
 	for _, f := range p.planner.findings {
@@ -98,8 +98,9 @@ func (p *plan) decide() {
 	}
 }
 
-// remove plans the removal of e from the table. It adds the rows or delete records that are lost with e to the counts
-// in the report. If e is already removed, the first reason stands.
+// remove plans the removal of the manifest entry e from the table, for the reason why. If that changes query results,
+// it adds the rows or delete records of e to the counts in the report. If e is already removed, the first reason
+// stands.
 func (p *plan) remove(e *entry, why removal) {
 	if e.removal != kept {
 		return
@@ -125,7 +126,7 @@ func isData(e *entry) bool     { return e.file.ContentType() == iceberg.EntryCon
 func isEquality(e *entry) bool { return e.file.ContentType() == iceberg.EntryContentEqDeletes }
 
 // dropMissing removes the entries of missing data files and of missing delete files, each only if the operator has
-// permitted it. Position deletes that apply to nothing but a dropped data file are removed with that file.
+// permitted it. Position deletes whose entry names a dropped data file as their only target are removed with that file.
 func (p *plan) dropMissing() {
 	for _, e := range p.head.entries {
 		if e.missing && isData(e) && p.planner.opts.DropMissingFiles {
@@ -143,8 +144,8 @@ func (p *plan) dropMissing() {
 }
 
 // groupOf returns the entries that list the same file as e, oldest first. For a deletion vector, it returns the entries
-// of all vectors of the same data file. Entries that the plan removes are omitted, so more than one result means that a
-// repetition remains.
+// of all vectors of the same data file. Entries that the plan removes are omitted, so more than one result means that
+// the file would still be listed twice, or still have several vectors.
 func (p *plan) groupOf(e *entry) []*entry {
 	group := slices.DeleteFunc(slices.Clone(p.head.byIdentity[check.IdentityOf(e.file)]), func(e *entry) bool { return e.removal != kept })
 
@@ -155,8 +156,9 @@ func (p *plan) groupOf(e *entry) []*entry {
 	return group
 }
 
-// forEachGroup calls fix for each file that is still listed more than once, according to the findings of the given kind
-// and file type. fix gets the competing entries, oldest first, as groupOf returns them.
+// forEachGroup calls fix for each file that is listed more than once, or that has several deletion vectors, according
+// to the findings of the given kind and file type. fix gets those of the competing manifest entries that the plan has
+// not removed yet, oldest first. It is not called if only one is left.
 func (p *plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(group []*entry)) {
 	for _, f := range p.planner.findings {
 		if f.Kind != kind || f.FileType != fileType {
@@ -174,8 +176,8 @@ func (p *plan) forEachGroup(kind check.Kind, fileType check.FileType, fix func(g
 // Normally the oldest entry stays, as if the file had been committed once. There are three exceptions:
 //
 //   - A position delete file keeps its newest entry, which applies to every entry of its data files.
-//   - A data file of a repeated upsert keeps the repeated entry, if the equality deletes of that commit stay. They
-//     delete the rows of all older entries, so keeping the oldest entry would lose the rows.
+//   - A data file of an upsert that was committed twice keeps the later entry, if the equality deletes of the later
+//     commit stay. They delete the rows of all older entries, so keeping the oldest entry would lose the rows.
 //   - If the entries spell the file's path differently, all of them stay.
 func (p *plan) dropDuplicates(group []*entry) {
 	keep := group[0]
@@ -197,8 +199,8 @@ func (p *plan) dropDuplicates(group []*entry) {
 	}
 	if isData(keep) && keep.sequence > group[0].sequence {
 		// Make the position deletes of a data file's oldest entry apply to the entry that stays. With a lower sequence
-		// number than their data file, Iceberg Java ignores them or, for a deletion vector, fails. They name their rows by
-		// path, so a higher number affects no other file.
+		// number than their data file, Iceberg Java ignores them or, for a deletion vector, fails. They name their rows
+		// by path, so a higher number affects no other file.
 		for _, e := range slices.Concat(p.head.byTarget[keep.file.FilePath()], p.head.byTarget[""]) {
 			if e.file.ContentType() == iceberg.EntryContentPosDeletes && e.sequence >= group[0].sequence && e.sequence < keep.sequence {
 				e.sequence = keep.sequence
@@ -220,11 +222,11 @@ func (p *plan) mergeVectors(group []*entry) {
 	}
 }
 
-// resolve returns the text with which the report describes the fix of f, or "" if the plan does not fix f. applies is
-// false if another writer has removed the problem since the check; the report then omits f.
+// resolve returns the text with which the report describes the fix of the finding f, or "" if the plan does not fix f.
+// applies is false if another writer has removed the problem since it was found; the report then omits f.
 //
-// The changes to entries must already be planned. resolve itself plans the other fixes: accepting a lost delete,
-// removing statistics and rewriting a faulty manifest.
+// The changes to manifest entries must already be planned. resolve itself plans the other fixes: accepting a lost
+// delete as Drops.AcceptLostDeletes permits, removing statistics and rewriting a faulty manifest.
 func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 	switch {
 	case f.Kind == check.LostDelete && p.planner.opts.AcceptLostDeletes:
@@ -250,7 +252,7 @@ func (p *plan) resolve(f check.Finding) (action string, applies bool) {
 }
 
 // resolveEntries returns the text with which the report describes the fix of f, a finding about manifest entries, or ""
-// if the plan does not fix f. applies is false if another writer has removed the problem since the check.
+// if the plan does not fix f. applies is false if another writer has removed the problem since it was found.
 func (p *plan) resolveEntries(f check.Finding) (action string, applies bool) {
 	entries := p.head.entriesOf(f)
 	removed := slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return e.removal == kept })

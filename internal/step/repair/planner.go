@@ -20,32 +20,33 @@ type Drops struct {
 	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
 	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	AcceptLostDeletes      bool // stop reporting the lost deletes, whose rows the operator has corrected
-	ExpireBroken           bool // expire the broken history, which also permits undoing the rewrites that wrote missing files
-	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, even if files can be restored
+	AcceptLostDeletes      bool // stop reporting deletes that a rewrite has lost; the operator has fixed the rows
+	ExpireBroken           bool // expire broken old snapshots, and undo the rewrites that wrote missing files
+	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, although copies exist
 	// MaxMissingRatio is the largest fraction of the branch's data files that may be missing for the repair to still
 	// remove files. More missing files suggest a wrong endpoint rather than a loss. 0 means 0.1, or 0.5 if at most 10
 	// files are missing.
 	MaxMissingRatio float64
 }
 
-// planner turns the findings of one check into plans for repairing one branch. It identifies files by path, so it can
-// plan again after other writers have committed to the branch. It is not safe for concurrent use.
+// planner turns the findings of one call of check.Table into plans for repairing one branch. It identifies files by
+// path, so it can plan again after other writers have committed to the branch. It is not safe for concurrent use.
 type planner struct {
 	opts       Drops
 	expiration *expiration
 	findings   []check.Finding
-	suspects   map[fileID]bool          // the files whose entries a plan may change, so scans must keep them
+	suspects   map[fileID]bool          // the files whose manifest entries a plan may change
 	hasCopy    map[string]bool          // paths of the broken files that have a copy in a trash or an S3 version
 	search     check.CopySearch         // whether the search for such copies was complete
 	cannotUndo map[int64]bool           // the rewrites whose inputs cannot be put back, by snapshot ID
-	emptyDirs  map[string]bool          // result of findEmptyDirs
+	emptyDirs  map[string]bool          // local directories that may be unmounted; see findEmptyDirs
 	scans      map[string]*manifestScan // by manifest path, so that later plans read only new manifests
 
 	hasDuplicates bool // a data file is listed more than once
 }
 
-// newPlanner returns a planner for the findings in checked, which must be the report on the head of a single branch.
+// newPlanner returns a planner for the findings in checked, which must be the result of checking only the current
+// snapshot of one branch.
 func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Drops) *planner {
 	p := &planner{
 		opts: o, findings: checked.Findings, suspects: map[fileID]bool{}, hasCopy: map[string]bool{},
@@ -67,7 +68,8 @@ func newPlanner(ctx context.Context, files *store.FS, checked check.Report, o Dr
 }
 
 // Plan plans a repair of tbl's current snapshot. It only reads. If the repair would be unsafe, the plan fixes nothing,
-// and its Obstacle says why. That includes a repair after which the broken snapshots are to expire, but could not.
+// and its Obstacle says why. That is also the case if the repair should go on to expire the broken snapshots, but that
+// expiration would be rejected.
 func (p *planner) Plan(ctx context.Context, tbl *table.Table) (*plan, error) {
 	plan, err := p.planFixes(ctx, tbl)
 	if err != nil {
@@ -114,8 +116,8 @@ func (p *planner) Unchanged(obstacle string) *plan {
 	return plan
 }
 
-// newReport returns a report without fixes or problems. It has a note if the search for copies of broken files was
-// incomplete.
+// newReport returns a report without fixes or problems. It has a note if the search for copies of broken files, in the
+// trash and among S3 object versions, was incomplete.
 func (p *planner) newReport() result.Repair {
 	rep := result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}}
 	if p.search.Err != nil {
@@ -124,7 +126,7 @@ func (p *planner) newReport() result.Repair {
 	return rep
 }
 
-// advice returns what the operator can do about a finding that remains.
+// advice returns what the operator can do about a finding that the repair does not fix.
 func (p *planner) advice(f check.Finding) string {
 	if f.MayHaveInputs() && p.cannotUndo[f.AddedBy.ID] {
 		return f.FixWithoutInputs

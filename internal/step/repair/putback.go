@@ -22,7 +22,8 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// errLossy means that undoing a compaction cannot be shown to leave the table's rows unchanged.
+// errLossy means that a repair must not undo a rewrite, such as a compaction, because replacing its output files with
+// its input files might change the table's rows.
 var errLossy = errors.New("the inputs cannot be put back")
 
 // lossyf returns an error with the formatted message that matches errLossy.
@@ -30,7 +31,7 @@ func lossyf(format string, args ...any) error {
 	return outcome.Mark(errLossy, fmt.Errorf(format, args...))
 }
 
-// entrySet holds live entries by file.
+// entrySet holds live manifest entries, by the file that each lists.
 type entrySet map[fileID]iceberg.ManifestEntry
 
 // without returns the set difference s minus other, as a new set. A file that other has with a different sequence
@@ -61,8 +62,8 @@ type putBack struct {
 // no files. A rewrite that cannot be undone is not an error: it gets a note in the result, and is recorded in
 // p.cannotUndo.
 //
-// It also adds the outputs to remove to p.suspects, so call it before readSnapshot, which keeps only the entries of
-// suspects.
+// It also adds the output files that the repair would remove to p.suspects, the set of files whose manifest entries
+// readSnapshot keeps. It must therefore be called before readSnapshot.
 func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, error) {
 	p.cannotUndo = map[int64]bool{}
 	lost := map[int64][]string{}
@@ -104,9 +105,10 @@ func (p *planner) findPutBack(ctx context.Context, tbl *table.Table) (*putBack, 
 	return out, nil
 }
 
-// add extends b with the undoing of c, which must be older than the rewrites that b already undoes. A file that c wrote
-// and a later rewrite consumed cancels out. For example, if c turned A into B, and the later rewrite turned B into C,
-// the combined plan removes C and puts back A.
+// add merges the plan for undoing the rewrite c into b, the combined plan for all rewrites. c must be older than the
+// rewrites that b already undoes. A file that c wrote and a later rewrite consumed is neither removed nor added again.
+// For example, if c turned A into B, and the later rewrite turned B into C, the combined plan removes C and puts back
+// A.
 func (b *putBack) add(c *compaction) {
 	maps.Copy(b.outputs, c.outputs.without(b.inputs))
 	b.inputs = b.inputs.without(c.outputs)
@@ -116,9 +118,9 @@ func (b *putBack) add(c *compaction) {
 	}
 }
 
-// compaction is the analysis of one snapshot that wrote missing files or manifests, and determines whether the snapshot
-// can be undone. The snapshot is a rewrite of data files, delete files or manifests, or a conversion of equality
-// deletes. Only the partitions of the missing files are undone.
+// compaction works out whether a repair can recover missing files or manifests by undoing the one snapshot that wrote
+// them. The snapshot is a rewrite of data files, delete files or manifests, or a conversion of equality deletes. Only
+// the partitions of the missing files are undone.
 type compaction struct {
 	planner    *planner
 	tbl        *table.Table
@@ -142,15 +144,19 @@ func (c *compaction) partitionKey(df iceberg.DataFile) string {
 	return fmt.Sprint(df.SpecID(), "/", partition.KeyOf(c.tbl.Metadata(), df))
 }
 
-// coversPartition reports whether df is in a partition in which the rewrite is to be undone. If a manifest is missing,
-// that is true of every partition, because the manifest's files are unknown.
+// coversPartition reports whether df is in a partition in which the rewrite is to be undone, because one of its missing
+// output files is there. If a manifest of the rewrite is missing, that is true of every partition, because the
+// manifest's files are unknown.
 func (c *compaction) coversPartition(df iceberg.DataFile) bool {
 	return len(c.lostManifests) > 0 || c.partitions[c.partitionKey(df)]
 }
 
-// read finds the partitions of the missing files, and loads c.before, c.after and c.head for them. lost has the paths
-// of the missing files and manifests that the snapshot wrote. later undoes the newer rewrites, and is applied to
-// c.head. read returns errLossy if the snapshot's parent has expired.
+// read loads the manifest entries that are needed to decide whether the rewrite in c.snapshot can be undone: those of
+// its parent (c.before), its own (c.after) and those of the branch's head (c.head). It returns errLossy if the parent
+// has expired.
+//
+// lost has the paths of the missing files and manifests that the rewrite wrote, which determine the partitions to load.
+// later is the plan for undoing newer rewrites, and c.head is loaded as if that plan had been carried out.
 func (c *compaction) read(ctx context.Context, lost []string, later *putBack) error {
 	if c.snapshot.ParentSnapshotID == nil || c.tbl.SnapshotByID(*c.snapshot.ParentSnapshotID) == nil {
 		return lossyf("the snapshot before it has expired")
@@ -194,8 +200,8 @@ func (c *compaction) read(ctx context.Context, lost []string, later *putBack) er
 	return nil
 }
 
-// readEntries returns the live entries of s for which match is true. It does not read the manifests that the check
-// found missing, or those without live entries. It returns errLossy if s lists a matching file twice.
+// readEntries returns the live entries of s for which match is true. It does not read the manifests that are known to
+// be missing, or those without live entries. It returns errLossy if s lists a matching file twice.
 func (c *compaction) readEntries(ctx context.Context, s *table.Snapshot, match func(iceberg.DataFile) bool) (entrySet, error) {
 	reader, manifests, err := manifest.OpenSnapshot(ctx, c.tbl, s)
 	if err != nil {
@@ -239,8 +245,9 @@ func (c *compaction) lostEntries() (sum manifest.File, _ error) {
 	return sum, nil
 }
 
-// planUndo decides how to undo the rewrite: it sets c.outputs to the entries to remove, and c.inputs to the entries to
-// put back. It returns errLossy if that exchange might change the table's rows. Call read first.
+// planUndo decides how to undo a rewrite whose output is missing: it sets c.outputs to the entries to remove, and
+// c.inputs to the entries to put back into the table. It returns errLossy if that exchange might change the table's
+// rows. Call read first.
 //
 // For example, a compaction rewrote one partition, and its output Y is now missing. The numbers are sequence numbers:
 //
@@ -363,12 +370,13 @@ func (c *compaction) mayApply(df iceberg.DataFile) bool {
 	}
 }
 
-// checkLaterDeletes returns errLossy unless the deletes that were committed since the compaction remove the same rows
-// from its inputs as from its outputs. newestOutput is the highest sequence number of the outputs.
+// checkLaterDeletes checks that undoing a compaction does not change the effect of the deletes that were committed
+// since. It returns errLossy unless they remove the same rows from its input files as from its output files.
+// newestOutput is the highest sequence number of the outputs.
 //
-// Only equality deletes with a higher sequence number pass. Position deletes name rows of the outputs, so the deleted
-// rows would return with the inputs. Equality deletes with a lower or equal number could apply to the inputs, but not
-// to the outputs.
+// Of the new delete files that may apply to those files, only equality deletes with a higher sequence number pass.
+// Position deletes name rows of the outputs, so the deleted rows would return with the inputs. Equality deletes with a
+// lower or equal number could apply to the inputs, but not to the outputs.
 func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 	for id, e := range c.head.without(c.before) {
 		switch df := e.DataFile(); {
@@ -382,8 +390,9 @@ func (c *compaction) checkLaterDeletes(newestOutput int64) error {
 	return nil
 }
 
-// confirmInputs returns errLossy unless queries could read the files that are to be put back. Each file must still
-// exist with its recorded size, and no equality delete file may use a column that was dropped.
+// confirmInputs returns errLossy unless queries could read the rewrite's input files, which are to be added to the
+// table again. Each file must still exist with its recorded size, and no equality delete file may use a column that was
+// dropped.
 func (c *compaction) confirmInputs(ctx context.Context) error {
 	for id, e := range c.inputs {
 		for _, field := range e.DataFile().EqualityFieldIDs() {
@@ -407,9 +416,10 @@ func (c *compaction) confirmInputs(ctx context.Context) error {
 	})
 }
 
-// putInputsBack adds the undoing of compactions to the plan: it removes their outputs and adds their inputs. It does so
-// only with Drops.ExpireBroken, because the earlier snapshots must then expire. In any case, it adds the notes on the
-// rewrites that cannot be undone.
+// putInputsBack plans to undo the rewrites, such as compactions, whose output is missing: it removes their output files
+// from the table and adds their input files again. It does so only with Drops.ExpireBroken, because the earlier
+// snapshots must then expire. Even without that option, it adds notes to the report on the rewrites that cannot be
+// undone.
 func (p *plan) putInputsBack() {
 	p.Notes = append(p.Notes, p.putBack.notes...)
 	if !p.planner.opts.ExpireBroken {
@@ -424,8 +434,9 @@ func (p *plan) putInputsBack() {
 	p.FilesPutBack = int64(len(p.added))
 }
 
-// writeInputs writes and returns new manifests for the files that the plan puts back. The entries keep their original
-// sequence numbers and row IDs, so the same deletes apply to them as before the compaction.
+// writeInputs writes and returns new manifests for the input files of the compactions that the plan undoes, which
+// return to the table. The entries keep their original sequence numbers and row IDs, so the same deletes apply to them
+// as before the compaction.
 func (p *plan) writeInputs(commit *manifest.Commit) (written []manifest.File, _ error) {
 	type kind struct {
 		spec    int

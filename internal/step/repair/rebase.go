@@ -18,8 +18,8 @@ type attempt struct {
 	vectors   map[string]iceberg.DataFile // the merged deletion vectors, by mergeKey
 }
 
-// Unused returns the paths in earlier, the files of earlier commit attempts, that this plan's attempt has not reused.
-// They can be deleted after the commit.
+// Unused returns the files of failed commit attempts that can be deleted after the commit. Those are the paths in
+// earlier, except for the manifests and deletion vectors that the final attempt has reused.
 func (p *plan) Unused(earlier []string) []string {
 	used := map[string]bool{}
 	for _, files := range p.current.manifests {

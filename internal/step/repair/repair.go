@@ -50,12 +50,13 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 	return out
 }
 
-// Run repairs the branch whose head is tbl's current snapshot. It restores missing files that have an exact copy,
-// commits the fixes that o permits, and then expires the broken snapshots if o asks for that. If errors remain in the
-// table, the returned error wraps ErrBroken, even if other problems were fixed.
+// Run repairs the branch whose head is tbl's current snapshot. It restores missing files that have an exact copy, and
+// commits the fixes that o permits. It then expires the broken snapshots if o asks for that, or if an earlier repair
+// has left that undone. If errors remain in the branch, the returned error wraps ErrBroken, even if other problems were
+// fixed.
 //
-// The check runs without the claim. Under the claim, Run plans again on the latest snapshot, and confirms that the
-// missing files are still missing.
+// Run looks for problems without the claim. Under the claim, Run plans again on the latest snapshot, and confirms that
+// the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	e := newExpiration(committer, o)
@@ -66,9 +67,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	return finish(ctx, committer, p.Repair, e, o)
 }
 
-// finish completes a repair or a rollback after its first commit, which rep describes. It expires the broken snapshots
-// if that was requested and the branch is now intact, and then ends the step. The error is the failure of that
-// expiration, or else stands for the problems that remain.
+// finish completes a repair or a rollback once the branch has been fixed or rolled back, which rep describes. It
+// expires the broken snapshots if that was requested and the branch is now intact, and then ends the step. It returns
+// the error of that expiration, or else ErrBroken or ErrPartial if errors or unchecked files remain.
 func finish(ctx context.Context, committer *commit.Committer, rep result.Repair, e *expiration, o Options) (result.Step, error) {
 	var failure error
 	if e.follows(&rep) {
@@ -114,9 +115,10 @@ func examine(ctx context.Context, committer *commit.Committer, tbl *table.Table,
 	return newPlanner(ctx, files, checked, o.Drops), tbl, nil
 }
 
-// run is the part of Run before the expiration: it restores missing files, checks the branch, and commits the fixes. It
-// returns the plan that it committed, with the restored files added to its fixes. In a dry run, or if there is nothing
-// to commit, the returned plan was not committed. run also gives e what it needs to know for the expiration.
+// run is the part of Run before the broken snapshots are expired: it restores missing files, checks the branch, and
+// commits the fixes. It returns the plan that it committed, with the restored files added to its fixes. In a dry run,
+// or if there is nothing to commit, the returned plan was not committed. run also records in e which snapshots are
+// broken, and whether they are to expire.
 func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) (*plan, error) {
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil {
@@ -211,8 +213,9 @@ func conclude(committer *commit.Committer, rep result.Repair, o Options) error {
 	return cmp.Or(committer.Conclude(status, result.RepairFinished), remaining)
 }
 
-// remainingError returns the error for the problems that rep leaves unfixed. It is ErrBroken if a problem of severity
-// error remains or an obstacle stopped the repair, ErrPartial if some files could not be checked, and otherwise nil.
+// remainingError returns the error for the problems that rep leaves unfixed. In order of precedence, it is ErrBroken if
+// a problem of severity error remains, ErrPartial if some files could not be checked, and ErrBroken if rep has an
+// Obstacle. Otherwise it is nil.
 func remainingError(rep *result.Repair) error {
 	switch {
 	case slices.ContainsFunc(rep.Remaining, func(p result.Problem) bool { return p.Severity == string(check.Error) }):
@@ -226,7 +229,8 @@ func remainingError(rep *result.Repair) error {
 	}
 }
 
-// repairCommit is the commit.Prepared of a repair's first commit, which fixes the metadata of the branch.
+// repairCommit is the commit.Prepared of the commit that fixes the metadata of the branch. Expiring the broken
+// snapshots is a separate, later commit.
 type repairCommit struct {
 	committer *commit.Committer
 	round     *commit.Round
@@ -247,9 +251,9 @@ func (c *repairCommit) prepare(ctx context.Context, r *commit.Round) (_ commit.P
 // Rebase plans the repair again on tbl after a commit conflict. It returns commit.ErrInvalidated if the new plan fixes
 // nothing, fixes an additional file, or has another snapshot operation.
 //
-// The new plan reuses the manifests and deletion vectors that the previous attempt wrote, where they still apply. A
-// retry therefore takes a few requests, however large the repair is. The files of the previous attempt must still
-// exist.
+// The new plan reuses the manifests and deletion vectors that the previous attempt wrote, where they still apply.
+// Unless the repair undoes a rewrite, a retry therefore takes a few requests, however large the repair is. The files of
+// the previous attempt must still exist.
 func (c *repairCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	next, err := c.planner.Plan(ctx, tbl)
 	if err != nil {

@@ -30,8 +30,9 @@ func Repoint(ctx context.Context, cfg commit.Config, cat commit.Repointer, targe
 	return rep, err
 }
 
-// repoint checks target, points the catalog entry at it, and returns the report. It changes nothing in a dry run, if
-// the entry already points to target, or if the report has an Obstacle.
+// repoint runs package check on target, points the catalog entry at its metadata file, and returns the report. It
+// changes nothing in a dry run, if the entry already points to that file, or if the report has an Obstacle, which says
+// why repointing would be unsafe.
 func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repointer, target *table.Table, o Options) (report result.Repair, _ error) {
 	from, err := cat.MetadataLocation(ctx, target.Identifier())
 	if err != nil {
@@ -90,9 +91,10 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 	return report, committer.Repoint(ctx, cat, from, target)
 }
 
-// describeLoss adds notes to report on what repointing gives up when the current metadata file, which lost describes,
-// is missing or corrupt. The table's UUID cannot be read from that file, so describeLoss returns ErrSkipped unless
-// target's metadata file is in the same directory.
+// describeLoss adds notes to report on the commits that are given up by pointing the catalog entry at target. It is for
+// a table whose current metadata file is missing or corrupt; lost is the finding about that file. The table's UUID
+// cannot be read from that file, so describeLoss returns ErrSkipped unless target's metadata file is in the same
+// directory.
 func describeLoss(committer *commit.Committer, target *table.Table, lost check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {

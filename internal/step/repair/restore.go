@@ -18,8 +18,8 @@ import (
 	"compactor/internal/store/tablepath"
 )
 
-// maxRestorePasses is how many times a repair searches for missing files and restores them. A restored file can reveal
-// more missing files, on three levels: a manifest list, its manifests, and their data and delete files.
+// maxRestorePasses is how many times, at most, a repair searches for missing files and restores them. A restored file
+// can reveal more missing files, on three levels: a manifest list, its manifests, and their data and delete files.
 const maxRestorePasses = 3
 
 // survey reloads the table, and checks all of its snapshots for missing and unreadable files. It decodes no data. The
@@ -41,7 +41,8 @@ func survey(ctx context.Context, committer *commit.Committer, o Options) (check.
 }
 
 // restoreAll restores every missing file, of any snapshot, that has an exact copy in a trash or among the versions of
-// an S3 object. It returns one fix per file, and the report of survey on the resulting table.
+// an S3 object. It returns one fix per file, and a report on the files that are still missing or unreadable. With
+// Drops.IgnoreVersions, it restores nothing.
 //
 // A dry run restores nothing and returns the fixes that it would make. They are incomplete if manifests are missing,
 // because the files that those list are unknown.
@@ -86,8 +87,9 @@ func RestoreMetadata(ctx context.Context, lost check.Finding, dryRun bool) (resu
 	return result.Step{Step: result.StepRestore, Status: outcome.Done, Reason: "restored the metadata file " + lost.File}, nil
 }
 
-// restore copies each file in missing back to its path. IsRestorable must be true for all of the findings. A file that
-// is already back is not an error. The claim is not needed, because the table already references the files.
+// restore restores each file in missing from its copy in a trash or among the versions of an S3 object. IsRestorable
+// must be true for all of the findings. A file that is already back is not an error. The claim is not needed, because
+// the table already references the files.
 func restore(ctx context.Context, missing []check.Finding) error {
 	return parallel.ForEach(ctx, parallel.Requests, missing, func(ctx context.Context, _ int, f check.Finding) error {
 		if err := f.Copy.Trash.Restore(ctx, f.Copy.File); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -97,10 +99,10 @@ func restore(ctx context.Context, missing []check.Finding) error {
 	})
 }
 
-// recordImports protects the files in missing that the table called name has imported from another table's directory.
-// The other table's orphan removal has moved them to its trash, and would remove them again once they are restored.
-// recordImports prevents that by listing them in the other table's record of imported files. Call it before restoring
-// them.
+// recordImports keeps another table's orphan removal from removing files again once they are restored. This concerns
+// the files in missing that the table called name has imported from another table's directory, and that are now in that
+// other table's trash. recordImports lists them in the other table's record of imported files, which its orphan removal
+// honors. Call it before restoring them.
 func recordImports(ctx context.Context, files *store.FS, name string, missing []check.Finding) error {
 	byOwner := map[string][]string{}
 	for _, f := range missing {

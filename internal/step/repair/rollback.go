@@ -17,8 +17,9 @@ import (
 )
 
 // RollBack moves the branch whose head is tbl's current snapshot back to snapshotID, which must be one of its
-// ancestors. The later snapshots stay in the table, and none of the table's files is written or deleted. RollBack
-// ignores all of o.Drops except IgnoreVersions and ExpireBroken.
+// ancestors. The rollback itself keeps the later snapshots in the table, and writes or deletes no data file or
+// manifest. With o.Drops.ExpireBroken, RollBack then expires the broken snapshots. Of the other fields of o.Drops, only
+// IgnoreVersions applies.
 func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshotID int64, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
 	r := &rollback{target: snapshotID}
@@ -36,8 +37,8 @@ type rollback struct {
 }
 
 // run checks the rollback and commits it, and describes the outcome in r.report. It commits nothing in a dry run, if
-// the branch is already at the target, or if it finds an obstacle. It also gives e what it needs to know for the
-// expiration that may follow.
+// the branch is already at the target, or if the rollback would be unsafe, in which case r.report.Obstacle says why. It
+// also records in e which snapshots are broken, if they are to expire afterward.
 func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
 	// List the commits to give up, and check the branch as it would be afterward.
 	if err := r.Rebase(ctx, tbl); err != nil {

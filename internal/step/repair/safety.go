@@ -20,8 +20,8 @@ const (
 	fewFilesRatio       = 0.5
 )
 
-// unknownFiles is the format of the obstacle for a manifest or manifest list that cannot be used. Its argument is the
-// file type.
+// unknownFiles is the format string of the message that says that a repair commits nothing because a manifest or
+// manifest list cannot be used. Its argument is the file type.
 const unknownFiles = "a %s cannot be read or is incomplete, so the table's files are unknown"
 
 // findObstacle returns the reason why a repair must not commit on top of the snapshot that has these findings, or "" if
@@ -105,9 +105,10 @@ func (p *plan) checkDrops() string {
 	}
 }
 
-// keepsRepeatedDeletes reports whether the plan drops the data files of a repeated upsert, but keeps its repeated
-// equality deletes. Those deletes would then remove the rows of the original commit, and nothing would replace the
-// rows. sequences holds the sequence numbers of the dropped data files.
+// keepsRepeatedDeletes detects a loss of rows after an upsert was committed twice, with the same equality delete files.
+// It reports whether the plan drops the missing data files of the later commit, but keeps that commit's equality
+// deletes. Those deletes would then remove the rows of the original commit, and nothing would replace the rows.
+// sequences holds the sequence numbers of the dropped data files.
 func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 	for _, e := range p.head.entries {
 		if isEquality(e) && e.removal == kept && sequences[e.sequence] && p.groupOf(e)[0].sequence < e.sequence {
@@ -119,8 +120,8 @@ func (p *plan) keepsRepeatedDeletes(sequences map[int64]bool) bool {
 
 // checkCorrections is the safety check before a repair changes an entry's row count or metrics to match its file. The
 // entry may be right and the file overwritten, in which case the correction would hide the damage. It returns the
-// reason why the plan must not be committed if such a file has an earlier version, or if the search for versions
-// failed. Otherwise, and with IgnoreVersions, it returns "".
+// reason why the plan must not be committed if storage has an earlier version of such a file, or if the search for
+// versions failed. Otherwise, and with Drops.IgnoreVersions, it returns "".
 func (p *plan) checkCorrections() string {
 	for _, f := range p.fixed {
 		switch {
@@ -134,9 +135,10 @@ func (p *plan) checkCorrections() string {
 	return ""
 }
 
-// checkGivingUp is the safety check before a rollback or a repointing gives up commits. Restoring files may fix the
-// table without that loss. It returns the reason not to proceed if a broken file has a copy, or if the search for
-// copies failed. Otherwise, and with IgnoreVersions, it returns "".
+// checkGivingUp is the safety check before commits are given up, by a rollback or by pointing the catalog at another
+// metadata file. Restoring files may fix the table without that loss. It returns the reason not to proceed if a broken
+// file has a copy in a trash or among the versions of an S3 object, or if the search for copies failed. Otherwise, and
+// with Drops.IgnoreVersions, it returns "".
 func (p *planner) checkGivingUp() string {
 	canRestore := func(f check.Finding) bool { return f.Severity == check.Error && f.Copy != nil }
 	switch {

@@ -24,13 +24,13 @@ func idOf(df iceberg.DataFile) fileID {
 	return fileID{path: df.FilePath()}
 }
 
-// place locates an entry within a snapshot: by the index of its manifest in snapshot.manifests, and by its index among
-// the live entries of that manifest. The manifest's path would be ambiguous, because a snapshot can list a manifest
-// twice.
+// place locates a manifest entry within a snapshot: by the index of its manifest in snapshot.manifests, and by its
+// index among the live entries of that manifest. The manifest's path would be ambiguous, because a snapshot can list a
+// manifest twice.
 type place struct{ manifest, position int }
 
-// entry is a live manifest entry that a repair may change, together with the planned change. Entries are kept only for
-// the files in planner.suspects, and for position deletes that may apply to such a file.
+// entry is a live manifest entry that a repair may change, together with the planned change. To save memory, a repair
+// has these only for the files that it may change, and for position deletes that may apply to such a file.
 type entry struct {
 	place    place
 	file     iceberg.DataFile // without statistics
@@ -82,7 +82,8 @@ type manifestScan struct {
 	equality []int64 // sequence numbers of all equality delete files
 }
 
-// scan reads those of manifests that are not yet in the cache p.scans, and adds them to it.
+// scan reads manifests, and caches in p.scans the totals of each and the entries that a repair may change. It skips the
+// manifests that are already cached.
 func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceberg.ManifestFile) error {
 	tableReader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
@@ -122,8 +123,10 @@ func (p *planner) scan(ctx context.Context, tbl *table.Table, manifests []iceber
 	return nil
 }
 
-// scanManifest reads one manifest. It computes the totals of all live entries, but keeps only the entries that a plan
-// may change. The places of those entries lack the manifest's index, which readSnapshot fills in.
+// scanManifest reads one manifest. It adds up the files, records and bytes of all live entries, but keeps only the
+// entries that the repair may change. For each of those, it records the position within the manifest. It leaves
+// entry.place.manifest unset, because the result is reused for other snapshots, which may list the manifest at another
+// index.
 func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m iceberg.ManifestFile) (*manifestScan, error) {
 	scan := &manifestScan{}
 	position := 0
@@ -149,8 +152,8 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 	return scan, nil
 }
 
-// snapshot is one plan's working copy of the snapshot to repair: all of its manifests, and those of its entries that
-// the plan may change, with several indexes. The plan records its decisions in these entries.
+// snapshot is a working copy of the snapshot to repair. It has all manifests, and those manifest entries that the
+// repair may change, indexed in several ways. Each plan has its own copy, and records its decisions in the entries.
 type snapshot struct {
 	manifests []iceberg.ManifestFile // those that exist
 	missing   []iceberg.ManifestFile // those that the check found missing
@@ -164,8 +167,9 @@ type snapshot struct {
 	byTarget   map[string][]*entry // by entry.target
 }
 
-// readSnapshot returns a new working copy of tbl's current snapshot for one plan. It reads only the manifests that no
-// earlier plan has read. For a table without a snapshot, the copy is empty.
+// readSnapshot loads the manifests of tbl's current snapshot and the entries that a repair may change. Each call
+// returns a new copy, in which a plan can record its decisions. Manifests that an earlier call has read are not read
+// again. For a table without a snapshot, the copy is empty.
 func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapshot, err error) {
 	s := &snapshot{
 		indexes: map[string][]int{}, equality: map[int64]int{}, entries: map[place]*entry{},
@@ -203,7 +207,8 @@ func (p *planner) readSnapshot(ctx context.Context, tbl *table.Table) (_ *snapsh
 	return s, nil
 }
 
-// entriesOf returns the live entries of the files that a finding is about.
+// entriesOf returns the snapshot's live manifest entries for the files in f.Entries. It returns none for a finding that
+// is not about entries, such as a missing manifest.
 func (s *snapshot) entriesOf(f check.Finding) (out []*entry) {
 	seen := map[fileID]bool{}
 	for _, e := range f.Entries {

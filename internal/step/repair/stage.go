@@ -19,7 +19,7 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// summaryPrefix starts the keys of a repair's snapshot summary.
+// summaryPrefix starts the keys under which a repair's snapshot summary counts what was fixed and dropped.
 const summaryPrefix = "compactor.repair."
 
 // errMismatch means that the manifests that a repair wrote do not add up to the totals that it planned.

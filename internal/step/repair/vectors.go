@@ -15,9 +15,9 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// writeVectors writes one merged deletion vector for each group in p.merges, or reuses the vector of the previous
-// commit attempt. The result maps the place of each group's newest entry to the merged vector, which replaces that
-// entry.
+// writeVectors writes one merged deletion vector for each data file whose vectors the plan merges, or reuses the vector
+// of the previous commit attempt. The merged vector replaces the newest of the data file's old vectors, so the result
+// is keyed by the position of that vector's manifest entry.
 func (p *plan) writeVectors(ctx context.Context, files *tableio.Files) (map[place]iceberg.DataFile, error) {
 	storage, err := files.Open(ctx, p.tbl)
 	if err != nil {

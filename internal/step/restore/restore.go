@@ -70,7 +70,8 @@ type restoration struct {
 func (r *restoration) isListing() bool { return r.opts.Run == "" && !r.opts.AllRuns }
 func (r *restoration) writes() bool    { return !r.isListing() && !r.opts.DryRun }
 
-// run lists the trash, and passes the selected files to restore in batches.
+// run lists the trash, and restores the files that the options select, up to batchSize at a time. If the options ask
+// only for a listing or a dry run, it only checks that the files can be restored.
 func (r *restoration) run(ctx context.Context) error {
 	isSelected := r.selection(ctx)
 	batch := map[string]trash.File{} // by path, so that a file is not restored twice concurrently
@@ -94,9 +95,9 @@ func (r *restoration) run(ctx context.Context) error {
 	return cmp.Or(r.restore(ctx, batch), context.Cause(ctx))
 }
 
-// selection returns a function that reports whether the options select a file of the trash. A mere listing selects all
-// files. With AllRuns, several runs may have trashed the same path, and only the newest copy is selected. Finding that
-// copy takes an additional listing of the trash.
+// selection returns a function that reports whether the options select a file of the trash. Without Run and AllRuns,
+// which only lists the trash, all files are selected. With AllRuns, several runs may have trashed the same path, and
+// only the newest copy is selected. Finding that copy takes an additional listing of the trash.
 func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 	if !r.opts.AllRuns {
 		return func(f trash.File) bool { return r.opts.Run == "" || f.Run == r.opts.Run }
@@ -116,8 +117,9 @@ func (r *restoration) selection(ctx context.Context) func(trash.File) bool {
 	return isNewest
 }
 
-// restore restores the files of batch, which is keyed by original path, and adds the results to the report. A listing
-// or a dry run only checks that they can be restored. A failure of one file is reported, not returned.
+// restore restores the files of batch, which is keyed by original path, and adds the results to the report. If the
+// options ask only for a listing or a dry run, it only checks that they can be restored. A failure of one file is
+// reported, not returned.
 func (r *restoration) restore(ctx context.Context, batch map[string]trash.File) error {
 	action := r.trash.CheckRestorable
 	if r.writes() {

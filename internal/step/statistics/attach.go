@@ -50,8 +50,9 @@ func (a *attachment) commit(ctx context.Context) error {
 	return committer.Conclude(outcome.Done, result.StatisticsStored)
 }
 
-// dropPartitionFile continues the step without partition statistics, and reports why: rejectedBy, which is "catalog" or
-// "object store", has rejected them with err. If they were the only work, it ends the step with nothing to do.
+// dropPartitionFile continues the step without partition statistics, because they were rejected with err. rejectedBy
+// tells the report by whom: "catalog" or "object store". If they were the only work, it ends the step with nothing to
+// do.
 func (a *attachment) dropPartitionFile(rejectedBy string, err error) {
 	rep := a.committer.Result.Statistics
 	a.partitionFile = nil
@@ -117,7 +118,7 @@ func (a *attachment) Rebase(_ context.Context, tbl *table.Table) error {
 // Stage builds the request that attaches the statistics. Other commits may have followed the snapshot that was read. If
 // they left the rows unchanged, as a compaction does, the column statistics go to the current snapshot. Otherwise they
 // go to the snapshot that was read. Partition statistics always go to the snapshot that was read, because they count
-// files, which every commit changes.
+// files, which even a compaction changes.
 func (a *attachment) Stage(_ context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
 	meta := tbl.Metadata()
 	a.file.SnapshotID = a.plan.snapshotID
@@ -155,8 +156,9 @@ func (*attachment) Unused(superseded []string) []string { return superseded }
 // not enough: for a snapshot that already has statistics, Lakekeeper 0.13.3 responds with the new file but keeps the
 // old file in its database. In that case, verifyStored removes the old statistics and sets the new ones again.
 //
-// It returns ErrSkipped if the catalog still lacks the column statistics. It sets the step's status itself if the table
-// cannot be reloaded, the snapshot has expired, or another writer has set statistics concurrently.
+// It returns ErrSkipped if the catalog still lacks the column statistics. Partition statistics that were not stored are
+// only reported as rejected. It sets the step's status itself if the table cannot be reloaded, the snapshot has
+// expired, or another writer has set statistics concurrently.
 func (a *attachment) verifyStored(ctx context.Context) error {
 	committer, id := a.committer, a.file.SnapshotID
 	tbl, err := committer.Reload(ctx)

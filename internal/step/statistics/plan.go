@@ -35,8 +35,8 @@ type plan struct {
 	sketches   map[int]*theta.CompactSketch // of previous, by field ID
 }
 
-// newPlan decides which statistics the current snapshot lacks, and which earlier statistics may be built on. tbl must
-// have a snapshot. newPlan reads no files; call selectFiles to complete the plan.
+// newPlan decides which statistics the current snapshot lacks, and whether the statistics of an earlier snapshot can be
+// reused or extended. tbl must have a snapshot. newPlan reads no files; call selectFiles to complete the plan.
 func newPlan(tbl *table.Table, o Options) (_ *plan, err error) {
 	meta := tbl.Metadata()
 	head := tbl.CurrentSnapshot()
@@ -162,7 +162,8 @@ type reusableStatistics struct {
 }
 
 // findReusable returns existing statistics that save reading all data files: those of head, or of its nearest ancestor
-// that has any. It returns nil if there are none, or if:
+// that has any. A file that a snapshot has inherited, but that does not describe it, does not count. findReusable
+// returns nil if there are none, or if:
 //
 //   - rows were removed since that snapshot, because a sketch cannot forget values;
 //   - they lack a selected column in its current type; or
@@ -194,8 +195,9 @@ func hasDroppedColumn(sc *iceberg.Schema, file table.StatisticsFile) bool {
 	return false
 }
 
-// coversAllColumns reports whether file, the statistics of snap, has a sketch for every selected column in its current
-// type. A sketch that was computed before a type promotion cannot be reused.
+// coversAllColumns reports whether file, the statistics of snap, has a sketch of distinct values for every column in
+// p.fields, computed for the column's current type. A sketch that was computed before a type promotion cannot be
+// reused.
 func (p *plan) coversAllColumns(meta table.Metadata, snap *table.Snapshot, file table.StatisticsFile) bool {
 	var snapSchema *iceberg.Schema
 	for _, sc := range meta.Schemas() {

@@ -28,8 +28,8 @@ type Options struct {
 	Progress     func(done, total int)
 }
 
-// Run computes the statistics that the current snapshot of main lacks, and commits them. It works on main even if tbl
-// is a view of another branch.
+// Run computes the statistics that the current snapshot of main lacks, and commits them. It works on main even if the
+// caller has selected another branch in tbl.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
 	o.Memory = cmp.Or(o.Memory, 1<<30)
 	tbl = branchview.Main(tbl)
@@ -106,8 +106,9 @@ func run(ctx context.Context, committer *commit.Committer, tbl *table.Table, o O
 	return a.commit(ctx)
 }
 
-// reportColumns sets the path of file in rep, and lists each of fields with its number of distinct values, if file has
-// one.
+// reportColumns describes the statistics file in the report rep. It sets the file's path, and lists each of fields with
+// the number of distinct values that the file records for it. The number is nil for a field that the file does not
+// cover.
 func reportColumns(rep *result.Statistics, fields []iceberg.NestedField, file table.StatisticsFile) {
 	rep.Path = file.StatisticsPath
 	rep.Columns = make([]result.StatisticsColumn, len(fields))

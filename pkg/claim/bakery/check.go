@@ -11,7 +11,7 @@ import (
 // Severity says how serious a [Finding] is: [Error] or [Warning].
 type Severity string
 
-// An Error makes claims unavailable or unsafe. A Warning costs only time or disk space.
+// An Error makes claims unavailable or unsafe. A Warning does neither, but may cost time or disk space.
 const (
 	Error   Severity = "error"
 	Warning Severity = "warning"
@@ -35,7 +35,8 @@ func (f Finding) String() string {
 }
 
 // CheckError is the error of an operation that did not start, because a node failed the checks that precede it.
-// Findings lists the problems and how to fix them. Nothing was changed.
+// Findings lists the problems and how to fix them. Nothing was changed, except in one case: if a writer arrives just as
+// [Install] is about to change the window, the schema may already have been created or upgraded.
 type CheckError struct{ Findings []Finding }
 
 // Error lists the findings, one per line.

@@ -29,10 +29,10 @@
 //
 // # Membership
 //
-// Nodes are added and removed one at a time, under a claim on the name "bakery.membership" that
-// every member acks. Each change increments the membership version. A new node may draw tickets only
-// after every member has reached the version that includes it. Consecutive versions differ by one
-// node, so their majorities overlap.
+// Nodes are added and removed one at a time, under a claim on the name "bakery.membership" that every member acks. Only
+// a node that is down is removed without that claim. Each change increments the membership version. A new node may draw
+// tickets only after every member has reached the version that includes it. Consecutive versions differ by one node, so
+// their majorities overlap.
 //
 // # Window
 //

@@ -55,8 +55,8 @@ type Diagnosis struct {
 	Err error
 }
 
-// Examine diagnoses one node. No findings means that the node is healthy and all its peers respond.
-// Each node sees only its own side of a link, so use [ExamineAll] for a mesh.
+// Examine diagnoses one node. No findings means that the node is healthy and all its peers respond. Each node sees only
+// its own side of the replication between two nodes, so use [ExamineAll] for a mesh.
 //
 // Zero fields of l select the default thresholds. Examine writes only a temporary request to the peers, and requires
 // the bakery_owner role. An error means that the checks could not be completed. It is safe to retry.
@@ -195,8 +195,8 @@ func (e *examination) checkPublication(ctx context.Context) error {
 }
 
 // publicationState reports whether the node has the publication "bakery", and whether that publication is valid. A
-// valid publication sends the inserts, updates and deletes of five tables, filtered to the node's own rows, and no
-// TRUNCATE.
+// valid publication sends the inserts, updates and deletes of the bakery's five replicated tables, filtered to the
+// node's own rows, and no TRUNCATE.
 func (m *member) publicationState(ctx context.Context) (exists, valid bool, err error) {
 	err = m.queryRow(ctx, "read publication", []any{&exists, &valid}, `
 SELECT count(*) > 0, NOT coalesce(bool_or(pubtruncate OR puballtables OR NOT (pubinsert AND pubupdate AND pubdelete)), false)
@@ -227,8 +227,8 @@ SELECT (SELECT count(*)::int FROM bakery.status() s WHERE s.orphan),
 }
 
 // checkPeers tests the replication to each peer and back, by sending a request (a hello) and waiting up to
-// Thresholds.ResponseTime for the responses. It adds a finding for each peer that does not respond, or whose membership
-// version, schema version or clock differs from this node's.
+// Thresholds.ResponseTime for the responses. It adds a finding for each peer that does not respond, or whose version of
+// the member list or of the schema differs from this node's, or whose clock is off by more than Thresholds.ClockSkew.
 func (e *examination) checkPeers(ctx context.Context) error {
 	if len(e.peers) == 0 {
 		return nil
@@ -263,7 +263,8 @@ func (e *examination) checkPeers(ctx context.Context) error {
 }
 
 // checkResponses reads the peers' responses to the request (hello) with the given id. It adds a finding for each peer
-// that is silent, or whose versions or clock differ, and records the silent peers in e.silent.
+// that is silent, has another version of the member list or of the schema, or has a skewed clock, and records the
+// silent peers in e.silent.
 //
 // slack is how long ago the request was sent. A response can be that old, so a peer's clock may seem to be behind by
 // that much more. heartbeats is a JSON object with each peer's heartbeat from before the request, by name. A heartbeat
@@ -348,7 +349,8 @@ SELECT true, s.subenabled, EXISTS (SELECT FROM pg_stat_subscription w WHERE w.su
 }
 
 // checkSubscription adds findings if the subscription with the given name is missing, is not replicating, or has
-// options that break the protocol. peer is the name of the node that it subscribes to. checkPeers must have run before.
+// options that break the protocol. peer is the name of the node that it subscribes to. checkPeers must have run before,
+// because past replication errors are reported only for a peer that did not respond.
 func (e *examination) checkSubscription(ctx context.Context, peer, name string) error {
 	s, err := e.subscriptionState(ctx, name)
 	if err != nil {
@@ -395,8 +397,8 @@ func originSQL(version int) string {
 	return "NULL::text"
 }
 
-// failoverRemedy is the advice in findings that suggest that a node is a promoted standby or a restored backup.
-// Installing again recreates such a node's replication links.
+// failoverRemedy is the advice for a node that seems to be a promoted standby or a restored backup. Installing again
+// recreates such a node's replication slots and subscriptions.
 const failoverRemedy = "compactor claim install, with every node listed at its current address"
 
 // checkSlots checks the replication slots through which this node sends its rows to each peer. It adds a finding for a

@@ -13,16 +13,17 @@ import (
 
 // Report is the result of Install or Remove.
 type Report struct {
-	// Advice lists the warnings about server settings, whose changes are recommended but not required.
+	// Advice lists the server settings that should be changed, but that do not prevent the installation.
 	Advice []Finding
 	// Upgraded lists the nodes that had an older schema. Added lists the new members, in order.
 	Upgraded, Added []string
-	// Changed lists what Install repaired or changed on the existing members, other than the schema.
+	// Changed lists what Install repaired or changed on the existing members, other than the schema. It is nil after
+	// Preview, which returns all changes separately.
 	Changed []Change
 	// Window is the mesh's window after Install.
 	Window time.Duration
-	// Membership is the membership version that all nodes have afterward. Each addition or removal of a node increments
-	// it.
+	// Membership is the version of the mesh's member list that all nodes have afterward. Each addition or removal of a
+	// node increments it.
 	Membership int64
 }
 
@@ -35,20 +36,20 @@ type installer struct {
 	report  Report
 }
 
-// Install joins the plan's nodes into one mesh. As needed, it creates the mesh, adds nodes, upgrades
-// the schema node by node and repairs links. Writers can keep acquiring claims while it runs, unless
-// it changes the window.
+// Install joins the plan's nodes into one mesh. As needed, it creates the mesh, adds nodes, upgrades the schema node by
+// node and repairs the replication between the nodes. Writers can keep acquiring claims while it runs, unless it
+// changes the window.
 //
-// It returns a *CheckError if a node fails a check, and ErrInvalidPlan if the plan omits a member. Nothing
-// is changed in either case. After any other error or cancellation, completed steps remain and the
-// same call resumes from there. Concurrent membership changes are serialized.
+// It returns a [*CheckError] if a node fails a check, and ErrInvalidPlan if the plan is invalid or does not match the
+// mesh, for example because it omits a member. These checks precede all changes. After any other error or cancellation,
+// completed steps remain and the same call resumes from there. Concurrent membership changes are serialized.
 func Install(ctx context.Context, plan Plan) (*Report, error) {
 	_, report, err := install(ctx, plan, false)
 	return report, err
 }
 
 // Preview is a dry run of [Install]. It runs the same checks, and returns the changes that Install would make, in
-// order, along with the same report and errors.
+// order, along with the same errors. The report is also the same, except that Report.Changed is nil.
 //
 // Only a superuser can read a subscription's connection string. For other roles, Preview cannot list a change of that
 // string, although Install always sets it.
@@ -123,12 +124,12 @@ func (in *installer) close(ctx context.Context) {
 	}
 }
 
-// lock waits until no other Install runs on the mesh, and excludes others until the installer is closed. Two concurrent
-// runs could otherwise write different windows. lock then reloads the state of the nodes, which the other run may have
-// changed. It does nothing if no node is active yet.
+// lock waits up to Plan.Timeout until no other Install runs on the mesh, and excludes others until the installer is
+// closed. Two concurrent runs could otherwise write different windows. lock then reloads the state of the nodes, which
+// the other run may have changed. It does nothing if no node is active yet.
 //
 // The lock is an advisory lock on the active node with the lowest number. The claim that serializes membership changes
-// cannot be used instead, because it needs working links and a window.
+// cannot be used instead, because it needs working replication and a window.
 func (in *installer) lock(ctx context.Context) error {
 	active, _ := in.splitActive()
 	if len(active) == 0 {
@@ -285,8 +286,8 @@ func (in *installer) planUpgrade(context.Context) (actions []action, _ error) {
 }
 
 // planJoin returns one action for each node of the plan that is not an active member yet, which adds that node to the
-// mesh. If there is no mesh, the first action creates it. planJoin records the new nodes and the expected membership
-// version in in.report.
+// mesh. If there is no mesh, the first action creates it. planJoin records the new nodes and the resulting version of
+// the member list in in.report.
 func (in *installer) planJoin(context.Context) (actions []action, _ error) {
 	active, joining := in.splitActive()
 	if len(active) > 0 {

@@ -11,9 +11,9 @@ import (
 // It cannot collide with the key of a real table, which always contains quotes.
 const membershipTable = "bakery.membership"
 
-// addNode makes joining an active node of the mesh whose current nodes are members. It holds the membership claim while
-// it does so. The new node cannot grant claims until the last step, so a crash at any point is safe, and the next
-// Install resumes the join.
+// addNode adds the node joining to the mesh and activates it. members lists the mesh's current nodes. addNode holds a
+// claim that keeps other nodes from being added or removed at the same time. The new node cannot grant claims until the
+// last step, so a crash at any point is safe, and the next Install resumes the join.
 func (in *installer) addNode(ctx context.Context, members []*member, joining *member) error {
 	unlock, err := in.claimMembership(ctx, members[0])
 	if err != nil {
@@ -63,8 +63,9 @@ func (in *installer) addNode(ctx context.Context, members []*member, joining *me
 	return joining.reload(ctx)
 }
 
-// nextVersion returns the membership version that the mesh will have once joining has been added. That is the members'
-// current version plus one, or the version that joining has stored if its join was interrupted.
+// nextVersion returns the membership version, which counts the changes to the mesh's member list, that the mesh will
+// have once the node joining has been added. That is the members' current version plus one, or the version that joining
+// has stored if its join was interrupted.
 //
 // It returns an error if another membership change is unfinished, so that the members' versions differ, or if another
 // change has taken the version of the interrupted join.
@@ -88,9 +89,9 @@ func nextVersion(members []*member, joining *member) (int64, error) {
 	return members[0].membership + 1, nil
 }
 
-// initNode prepares the database of joining to become a node. It stores the lowest unused node number, the state
-// "joining" and the given membership version there, lists members as its peers, and creates its publication. The
-// members are not changed. A node that already has a number keeps it, so initNode can be repeated.
+// initNode prepares the database joining to become a node of the mesh. It stores the lowest unused node number, the
+// state "joining" and the given version of the member list there, lists members as its peers, and creates its
+// publication. The members are not changed. A node that already has a number keeps it, so initNode can be repeated.
 func (in *installer) initNode(ctx context.Context, members []*member, joining *member, version int64) error {
 	if !joining.joined {
 		used := map[int]bool{}
@@ -131,7 +132,8 @@ func (m *member) addPeer(ctx context.Context, peer *member, mesh string) error {
 		peer.id, peer.Name, linkName(mesh, peer.id, m.id))
 }
 
-// connectLinks links the new node with every member in both directions and waits for replication.
+// connectLinks sets up replication in both directions between the new node, joining, and each of members. It waits
+// until the initial copies have finished.
 func (in *installer) connectLinks(ctx context.Context, members []*member, joining *member) error {
 	var links []link
 	for _, m := range members {
@@ -140,8 +142,8 @@ func (in *installer) connectLinks(ctx context.Context, members []*member, joinin
 	return ensureLinks(ctx, links)
 }
 
-// admitPeer adds joining to the peers of node m and sets m's membership version, in one transaction. From then on,
-// claims on m need an ack from joining.
+// admitPeer adds the node joining to the peers of node m and sets the version of m's member list, in one transaction.
+// From then on, claims on m need the new peer's acknowledgment.
 func (in *installer) admitPeer(ctx context.Context, m, joining *member, version int64) error {
 	err := pgx.BeginFunc(ctx, m.conn, func(pgx.Tx) error {
 		if err := m.addPeer(ctx, joining, in.Mesh); err != nil {
@@ -155,9 +157,9 @@ func (in *installer) admitPeer(ctx context.Context, m, joining *member, version 
 	return nil
 }
 
-// claimMembership acquires the claim that lets only one membership change run at a time. It opens a separate session on
-// the node through, and waits up to Plan.Timeout. Every member must ack the claim, which also shows that all are up.
-// The returned function releases the claim and closes the session.
+// claimMembership acquires the claim that lets only one membership change run at a time. It acquires the claim in a
+// separate session on the given node, and waits up to Plan.Timeout. Every member must ack the claim, which also shows
+// that all are up. The returned function releases the claim and closes the session.
 func (in *installer) claimMembership(ctx context.Context, through *member) (func(), error) {
 	session, err := connect(ctx, through.Node)
 	if err != nil {

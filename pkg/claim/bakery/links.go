@@ -20,8 +20,9 @@ const publishedTables = `bakery.claims (node, ticket, table_name, poke, entered_
  bakery.answers (acker, node, about, poke, table_name, floor, reach, membership, schema_version, answered_at) WHERE (acker = %[1]d),
  bakery.registry (table_name, node, relation, registered_at) WHERE (node = %[1]d)`
 
-// publish creates or updates the node's publication and grants the replication role access. It
-// excludes TRUNCATE, which ignores row filters and would replicate in an endless loop.
+// publish creates or updates the publication that sends the node's bakery rows to its peers, and lets the role in
+// PeerDSN read the published tables. The publication excludes TRUNCATE, which ignores row filters and would replicate
+// in an endless loop.
 func (m *member) publish(ctx context.Context) error {
 	exists, _, err := m.publicationState(ctx)
 	if err != nil {
@@ -50,9 +51,9 @@ type link struct {
 	recreate bool          // Recreate the link even if its slot and subscription exist.
 }
 
-// ensure creates or repairs the link, without waiting until it streams. If the slot is healthy and the subscription
-// exists, it only resets the subscription's options. Otherwise, or if l.recreate is set, it drops what exists and
-// creates both again. It can be rerun after a crash at any point.
+// ensure creates or repairs the link's replication slot and subscription, without waiting for the initial copy. If the
+// slot is healthy and the subscription exists, it only resets the subscription's options. Otherwise, or if l.recreate
+// is set, it drops what exists and creates both again. It can be rerun after a crash at any point.
 func (l link) ensure(ctx context.Context) error {
 	slot, sub, err := l.state(ctx)
 	if err != nil {
@@ -77,15 +78,15 @@ func (l link) ensure(ctx context.Context) error {
 	return l.create(ctx)
 }
 
-// States of the slot that feeds a link.
+// States of the replication slot through which one node sends its rows to another.
 const (
 	slotMissing = "missing"
 	slotHealthy = "good"
 	slotLost    = "lost" // PostgreSQL has invalidated the slot, for example by removing its WAL.
 )
 
-// state reads the state of the link from both nodes. slot is slotMissing, slotHealthy or slotLost. A missing slot or
-// subscription is not an error.
+// state reads the state of the replication slot from the sending node, and that of the subscription from the receiving
+// node. slot is slotMissing, slotHealthy or slotLost. A missing slot or subscription is not an error.
 func (l link) state(ctx context.Context) (slot string, sub subscriptionState, err error) {
 	err = l.from.queryRow(ctx, "look for slot "+l.name, []any{&slot},
 		// PostgreSQL 17 added invalidation_reason. Reading it through JSON yields NULL before that.
@@ -126,8 +127,8 @@ func (l link) create(ctx context.Context) error {
 }
 
 // resetOptions enables the link's existing subscription, and sets its connection string and options to the values that
-// the protocol needs. In particular, the origin must be "any": acks are written by the apply worker, and would not
-// replicate with "none".
+// the protocol needs. In particular, the origin must be "any": a node's acknowledgments of claims are written by its
+// apply worker, and such rows would not replicate with "none".
 func (l link) resetOptions(ctx context.Context) error {
 	connection := fmt.Sprintf("ALTER SUBSCRIPTION %s CONNECTION %s", l.name, quoteLiteral(l.from.PeerDSN))
 	if err := l.to.execUnlogged(ctx, "update subscription "+l.name, connection); err != nil {
@@ -169,8 +170,9 @@ func subscriptionSQL(query string) string {
 	return fmt.Sprintf(query, filter)
 }
 
-// deletePeerRows deletes m's copies of the claims, acks, hellos and answers of the node with the number other. It keeps
-// that node's registrations. The deletes do not replicate, because m publishes only its own rows.
+// deletePeerRows deletes m's replicated copies of another node's rows in the tables claims, acks, hellos and answers.
+// other is that node's number. Its rows in bakery.registry are kept. The deletes do not replicate, because m publishes
+// only its own rows.
 func (m *member) deletePeerRows(ctx context.Context, other int) error {
 	for _, sql := range []string{
 		"DELETE FROM bakery.claims WHERE node = $1", "DELETE FROM bakery.acks WHERE acker = $1",
@@ -219,7 +221,8 @@ func quoteLiteral(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
 }
 
-// linkNamePattern matches the results of linkName for any mesh.
+// linkNamePattern matches the names of the bakery's subscriptions and replication slots in any mesh, such as
+// bakery_main_2_from_1.
 const linkNamePattern = `^bakery_[a-z0-9_]+_[0-9]+_from_[0-9]+$`
 
 // linkName returns the name of the subscription of node number sub to node number pub, such as bakery_main_2_from_1.
@@ -228,7 +231,8 @@ func linkName(mesh string, sub, pub int) string {
 	return fmt.Sprintf("bakery_%s_%d_from_%d", mesh, sub, pub)
 }
 
-// ensureLinks creates or repairs the links and waits until all are streaming.
+// ensureLinks creates or repairs the replication slot and the subscription of each link, and waits until all
+// subscriptions have finished their initial copy.
 func ensureLinks(ctx context.Context, links []link) error {
 	for _, l := range links {
 		if err := l.ensure(ctx); err != nil {
@@ -243,13 +247,14 @@ func ensureLinks(ctx context.Context, links []link) error {
 	return nil
 }
 
-// link returns the description of the link that sends the rows of the node from to the node to. It creates nothing.
+// link returns a value that describes the replication between two nodes in one direction: from is the sender, and to is
+// the receiver. It creates nothing on the nodes.
 func (in *installer) link(from, to *member) link {
 	return link{from: from, to: to, name: linkName(in.Mesh, to.id, from.id), timeout: in.Timeout}
 }
 
-// describeRepair returns a sentence for the operator that says how ensure would repair the link, or "" if the link
-// needs no change. It only reads.
+// describeRepair returns a sentence for the operator that says how link.ensure would repair the link's replication slot
+// or subscription, or "" if they need no change. It only reads.
 func (l link) describeRepair(ctx context.Context) (string, error) {
 	slot, sub, err := l.state(ctx)
 	if err != nil {

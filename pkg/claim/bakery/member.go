@@ -24,7 +24,7 @@ type member struct {
 	id         int            // The node's number in its mesh.
 	state      string         // "joining", stateActive or stateLeaving.
 	memberName string         // The name stored in bakery.self, which may differ from the plan's Node.Name.
-	membership int64          // Membership version.
+	membership int64          // The version of the member list. Each addition or removal of a node increments it.
 	peers      map[int]string // The names of the other nodes, by number.
 	window     time.Duration  // Zero while the window is being changed.
 
@@ -79,8 +79,9 @@ func connect(ctx context.Context, n Node) (*member, error) {
 
 // prepare sets the session's search path, and turns off its timeouts and Spock's DDL replication.
 //
-// It first returns a *CheckError if the connection goes through a pooler that is not declared to run in session mode. A
-// transaction pooler would pass the settings on to other clients, and run later statements without them.
+// It changes nothing and returns a *CheckError if the connection goes through a pooler that is not declared to run in
+// session mode. A transaction pooler would pass the settings on to other clients, and run later statements without
+// them.
 func (m *member) prepare(ctx context.Context) error {
 	var pid uint32
 	if err := m.queryRow(ctx, "look for a pooler", []any{&pid}, "SELECT pg_catalog.pg_backend_pid()", pgx.QueryExecModeExec); err != nil {

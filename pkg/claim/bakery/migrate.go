@@ -95,8 +95,9 @@ func checkNotObsolete(version int) error {
 // those of steps that the database lacks. steps is normally the result of [Migrations]. Migrate returns the schema
 // versions before and after, where 0 means that there was no schema.
 //
-// Migrate is idempotent and safe to run concurrently. Open claims stay valid, but may block until the transaction ends.
-// If Spock replicates the database, turn spock.enable_ddl_replication off in the session first, as [Install] does.
+// Migrate is idempotent and safe to run concurrently. Existing claims stay valid, but their statements may block until
+// the transaction ends. If Spock replicates the database, turn spock.enable_ddl_replication off in the session first,
+// as [Install] does.
 func Migrate(ctx context.Context, conn *pgx.Conn, steps []Migration) (from, to int, err error) {
 	roles, err := sqlFiles.ReadFile("sql/roles.sql")
 	if err != nil {

@@ -32,15 +32,18 @@ type Node struct {
 type Plan struct {
 	// Mesh names the mesh; default "main". Nodes of different meshes never join.
 	Mesh string
-	// Nodes lists all nodes of the mesh, including the current members.
+	// Nodes lists all nodes of the mesh: the current members and those to add. For Remove, it may omit a leaving node
+	// that is down.
 	Nodes []Node
-	// Window is how long a node must be silent before the other nodes may grant claims without it. A writer's lease
-	// lasts half as long. The minimum is 1s. Zero keeps the mesh's window, or selects 20s for a new mesh.
+	// Window is how long a node must be silent before the other nodes may grant claims without it. A writer loses its
+	// claim after half that time without contact with a majority. The minimum is 1s. Zero keeps the mesh's window, or
+	// selects 20s for a new mesh.
 	Window time.Duration
 	// Timeout limits each wait, such as for a node's replication to start or for another membership change to end. The
 	// default is one minute.
 	Timeout time.Duration
-	// Logger receives one entry per change. The zero value logs nothing.
+	// Logger receives an entry when a schema is migrated, the mesh is created, or a node is added or removed. The zero
+	// value logs nothing.
 	Logger zerolog.Logger
 	// Migrations are the migrations to apply. The default is the result of Migrations.
 	Migrations []Migration

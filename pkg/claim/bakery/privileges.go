@@ -25,9 +25,9 @@ type privileges struct {
 	role, db   string // The current role and database, quoted for use in SQL.
 }
 
-// privilegesSQL reads the current role's privileges. CREATEROLE is unnecessary if the bakery roles
-// already exist, from another database or a superuser. Membership with only ADMIN OPTION suffices,
-// because the role can grant itself the rest.
+// privilegesSQL reads what the current role may do on a node, for the fields of the type privileges. The role needs
+// CREATEROLE only if bakery_owner or bakery_writer does not exist yet. Otherwise it must be a member of bakery_owner.
+// ADMIN OPTION alone is enough, because the role can then grant itself SET and INHERIT.
 const privilegesSQL = `
 SELECT r.rolsuper, CASE WHEN to_regrole('pg_create_subscription') IS NULL THEN r.rolsuper ELSE pg_has_role('pg_create_subscription', 'USAGE') END,
        has_database_privilege(current_database(), 'CREATE'), r.rolreplication,

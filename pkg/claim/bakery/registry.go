@@ -11,14 +11,15 @@ import (
 // Registration records which PostgreSQL table or view exposes an Iceberg table. The registrations of all nodes form the
 // registry, which is replicated so that all nodes agree on that relation. Claims work without a registration.
 type Registration struct {
-	Table        string    `json:"key"`      // The claim key of the Iceberg table.
+	Table        string    `json:"key"`      // The Iceberg table, as claim.Key.String formats it.
 	Relation     string    `json:"relation"` // The PostgreSQL relation, such as public.orders.
 	Node         int       `json:"-"`        // The number of the node that owns the registration.
 	NodeName     string    `json:"node"`
 	RegisteredAt time.Time `json:"registered_at"`
 }
 
-// Registry returns the registrations of all nodes, as the node of conn knows them, ordered by table. It is read-only.
+// Registry returns the records of which PostgreSQL table or view exposes which Iceberg table, ordered by Iceberg table.
+// They include the records of other nodes that have replicated to the node of conn. It is read-only.
 func Registry(ctx context.Context, conn *pgx.Conn) ([]Registration, error) {
 	rows, _ := conn.Query(ctx, "SELECT r.table_name, r.relation, r.node, r.node_name, r.registered_at FROM bakery.registered() r") // CollectRows returns the error.
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Registration])

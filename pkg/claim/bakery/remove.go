@@ -14,8 +14,9 @@ import (
 // it is reachable. By omitting the leaving node, the caller asserts that the node is down and will be uninstalled
 // before it is used again. Any claim that the omitted node holds becomes void.
 //
-// Remove waits for the node's claims to end, removes it from every peer list and drops its links.
-// The first remaining member inherits its registrations. Remove is safe to retry after any error.
+// If the plan lists the leaving node, Remove first waits for its claims to end. It then removes the node from every
+// peer list, and drops the replication to and from it. The first remaining member takes over the node's [Registration]
+// records. Remove is safe to retry after any error.
 func Remove(ctx context.Context, plan Plan, name string) (*Report, error) {
 	_, report, err := remove(ctx, plan, name, false)
 	return report, err
@@ -65,8 +66,8 @@ func remove(ctx context.Context, plan Plan, name string, dryRun bool) ([]Change,
 }
 
 // findLeavingID returns the node number of the node with the given name, which is to be removed. It reads the number
-// from the remaining nodes, because the leaving node may be down. It returns an error unless remaining consists of
-// active members and includes all members other than the leaving node.
+// from the remaining nodes, because the leaving node may be down. remaining must list all other members of the mesh,
+// and each must be active; otherwise findLeavingID returns an error.
 func (in *installer) findLeavingID(ctx context.Context, name string, remaining []*member) (int, error) {
 	if len(remaining) == 0 {
 		return 0, errors.New("no member would remain; uninstall the node instead")
@@ -121,11 +122,11 @@ SELECT coalesce(min(n), 0) FROM (
 }
 
 // planRemoval returns the actions that remove the node with the given name and number from the mesh, and records the
-// new membership version in in.report. The actions run in this order:
+// new version of the member list in in.report. The actions run in this order:
 //
 //  1. The leaving node stops accepting claims, and its existing claims end.
-//  2. The other nodes delete it from their peer lists, and then drop their side of its links.
-//  3. The leaving node drops its side of the links.
+//  2. The other nodes delete it from their peer lists, and then drop their slots and subscriptions for it.
+//  3. The leaving node drops its own slots and subscriptions.
 //
 // If the plan omits the leaving node because it is down, only the second step runs.
 func (in *installer) planRemoval(ctx context.Context, name string, id int) (actions []action, _ error) {
@@ -209,9 +210,9 @@ func (in *installer) drain(ctx context.Context, leaving *member) error {
 	})
 }
 
-// removePeer deletes the node with the number id from m's peer list and sets m's membership version, in one
-// transaction. It also reassigns m's copies of that node's registrations to the node with the number successor, because
-// only the rows of members are published.
+// removePeer deletes the node with the number id from m's peer list and sets the version of m's member list, in one
+// transaction. It also reassigns that node's rows in m's bakery.registry to the node with the number successor. Each
+// node publishes only its own rows, so a node that joins later would otherwise not receive them.
 func (in *installer) removePeer(ctx context.Context, m *member, id, successor int, version int64) error {
 	err := pgx.BeginFunc(ctx, m.conn, func(pgx.Tx) error {
 		for _, change := range []struct {
@@ -236,8 +237,8 @@ func (in *installer) removePeer(ctx context.Context, m *member, id, successor in
 }
 
 // dropLinks disconnects m from the node with the number id. It drops m's subscription to that node and the slot that
-// feeds that node, and deletes m's copies of that node's protocol rows. It does not contact the other node, which may
-// be down.
+// feeds that node, and deletes m's copies of that node's claims, acknowledgments, requests and responses. It does not
+// contact the other node, which may be down.
 func (in *installer) dropLinks(ctx context.Context, m *member, id int) error {
 	name := linkName(in.Mesh, m.id, id)
 	if sub, err := m.subscriptionState(ctx, name); err != nil {
@@ -253,15 +254,16 @@ func (in *installer) dropLinks(ctx context.Context, m *member, id int) error {
 	return m.deletePeerRows(ctx, id)
 }
 
-// ErrStillMember is returned by Uninstall for a node that still has peers.
+// ErrStillMember is returned by Uninstall for a node that has peers and has not been removed from its mesh with
+// [Remove].
 var ErrStillMember = errors.New("the node is still a member of a multi-node mesh: remove it first")
 
 // Uninstall drops the bakery's schema, publication, subscriptions and slots from one database. It
 // keeps the roles, which other databases may use. It does nothing if the schema is absent, and is
 // safe to retry after any error.
 //
-// It returns ErrStillMember if the node has peers, unless force is set. After a forced uninstall, the peers wait for
-// the node's acks until [Remove] takes it out of the mesh.
+// It returns ErrStillMember if the node has peers and has not been removed with [Remove], unless force is set. After a
+// forced uninstall, the peers treat the node as unresponsive until Remove takes it out of the mesh.
 //
 // If the node had peers, the mesh may live on. Uninstall then leaves the empty schema bakery_removed as a marker.
 // Without it, a writer in claim mode auto would fall back to an advisory lock on this database, which the mesh's

@@ -4,8 +4,8 @@ import (
 	"context"
 )
 
-// missingPeer is a one-sided entry in the peer lists: the peer list of node lacks peer, although the list of peer has
-// node.
+// missingPeer is a pair of mesh members of which only one knows the other. The field node is the member whose peer list
+// is incomplete, and peer is the member to add to that list.
 type missingPeer struct{ node, peer *member }
 
 // findMissingPeers returns each pair of members in which one lists the other as a peer, but not the reverse. That
@@ -23,8 +23,8 @@ func findMissingPeers(members []*member) (pairs []missingPeer) {
 }
 
 // planRepair returns the actions that bring the active members into the state that the plan describes: their window,
-// peer lists, publications and links, in that order. A healthy mesh also gets actions, but they list no changes.
-// planRepair records the changes in in.report.Changed.
+// peer lists, publications, and replication slots and subscriptions, in that order. A healthy mesh also gets actions,
+// but they list no changes. planRepair records the changes in in.report.Changed.
 func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 	members, _ := in.splitActive()
 
@@ -88,7 +88,8 @@ func (in *installer) planRepair(ctx context.Context) ([]action, error) {
 	return actions, nil
 }
 
-// planLinks returns the links between all members, in both directions, in the order in which to repair them.
+// planLinks returns the replication links (a slot and a subscription each) between all members, in both directions, in
+// the order in which to repair them.
 //
 // A node that lacks the slot for a peer's existing subscription is a restored backup or a promoted standby. Its peers'
 // slots have advanced past rows that it never received, so the links to that node are marked to be recreated. They come

@@ -12,8 +12,8 @@ import (
 // Claim describes a writer that holds or waits for the claim on a table, as [Status] reports it. The claims of other
 // nodes appear as far as they have replicated to the queried node.
 type Claim struct {
-	// Table is the claim key of the table, and Ticket the claim's place in the order: the lowest ticket goes first.
-	// Node is the name of the node to which the writer is connected.
+	// Table names the table as claim.Key.String formats it. Ticket is the claim's place in the order: the lowest ticket
+	// goes first. Node is the name of the node to which the writer is connected.
 	Table  string `json:"table"`
 	Ticket int64  `json:"ticket"`
 	Node   string `json:"node"`
@@ -60,9 +60,9 @@ func (a MissingAck) Reason() string {
 	}
 }
 
-// Status lists the claims that the node of conn knows for a table, which is given by its claim key, or for all tables
-// if table is empty. Within each table, held claims come first, then waiting claims in ticket order. It is read-only
-// and requires the bakery_writer role.
+// Status lists the claims that the node of conn knows for one table, or for all tables if table is empty. table has the
+// format of claim.Key.String. Within each table, held claims come first, then waiting claims in ticket order. It is
+// read-only and requires the bakery_writer role.
 func Status(ctx context.Context, conn *pgx.Conn, table string) ([]Claim, error) {
 	rows, _ := conn.Query(ctx, `SELECT s.table_name, s.ticket, s.node_name, s.state = 'entered', s.holder, s.pid,
        extract(epoch FROM clock_timestamp() - s.claimed_at)::float8,

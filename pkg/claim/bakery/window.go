@@ -16,8 +16,8 @@ const defaultWindow = 20 * time.Second
 // checkWindow determines the window that the mesh will have, and stores it in in.Window and in the report. If the plan
 // sets none, that is the window of the active nodes, which must agree, or the default for a new mesh.
 //
-// It returns a *CheckError if a node whose window would change has a claim, because the claim's lease depends on the
-// old value.
+// It returns a *CheckError if a node whose window would change has a claim, because the holder derives from the old
+// window how long it may use its claim.
 func (in *installer) checkWindow(ctx context.Context) error {
 	active, _ := in.splitActive()
 	if in.Window == 0 {
@@ -39,8 +39,8 @@ func (in *installer) checkWindow(ctx context.Context) error {
 	return nil
 }
 
-// outdated returns those of members whose window differs from the plan's. It omits a node whose window has been
-// cleared, because such a node accepts no claims.
+// outdated returns those of members whose window differs from the plan's. It omits a node that has no window, as after
+// an interrupted change of the window, because such a node accepts no claims.
 func (in *installer) outdated(members []*member) (found []*member) {
 	for _, m := range members {
 		if m.window != 0 && m.window != in.Window {

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// SkipAfter is how long node 1 must be stalled before the writers on node 2 take claims without its consent. It is the
-// default of coldfront.peer_alive_window_ms.
+// SkipAfter is how long node 1 of the fake ColdFront mesh must be stalled (see [ColdFront.Stall]) before the writers on
+// the simulated node 2 take claims without its consent. It is the default of coldfront.peer_alive_window_ms.
 const SkipAfter = 10 * time.Second
 
 // peerPollInterval is how often a waiting writer on node 2 checks whether its claim can be granted.
@@ -36,16 +36,17 @@ type peerClaim struct {
 	hasEntered bool // the claim has been granted
 }
 
-// ClaimOnPeer inserts a claim on the table ref for a writer on node 2, and returns its ticket without waiting. That
-// writer holds the table unless node 1 has an earlier claim. When the claim reaches node 1, it removes the claims on
-// the table that ended sessions have left there.
+// ClaimOnPeer inserts a claim on the table ref for a writer on the simulated node 2, and returns its ticket without
+// waiting. That writer holds the table unless another claim is earlier. When the claim reaches node 1, any claim on the
+// table that a dead session has left there is deleted.
 func (c *ColdFront) ClaimOnPeer(tb testing.TB, ref string) int64 {
 	tb.Helper()
 	return c.claimOnPeer(tb, ref).ticket
 }
 
 // AcquireOnPeer waits until a new writer on node 2 holds the table, and returns the function that releases it. The
-// writer waits for the earlier claims of node 1, unless that node has been stalled for SkipAfter.
+// writer waits for the earlier claims of both nodes. While node 1 is stalled, the writer ignores that node's claims,
+// and instead waits until the stall has lasted SkipAfter.
 func (c *ColdFront) AcquireOnPeer(tb testing.TB, ref string) (release func()) {
 	tb.Helper()
 	claim := c.claimOnPeer(tb, ref)
@@ -109,7 +110,7 @@ func (p *peer) close() {
 	closeConn(p.conn)
 }
 
-// removeAbandonedSQL deletes node 1's claims on the table $1 if their writers are gone, which shows in that no session
+// removeAbandonedSQL deletes node 1's claims on the table $1 if their writers are gone. That is the case if no session
 // on node 1 holds the table's advisory lock.
 const removeAbandonedSQL = `DELETE FROM coldfront.claims WHERE iceberg_table = $1 AND snowflake.get_node(ticket) = 1
    AND pg_try_advisory_xact_lock(hashtext('coldfront_iceberg:' || $1))`
@@ -128,7 +129,8 @@ func (p *peer) claim(ctx context.Context, ref string, claim *peerClaim) error {
 }
 
 // tryEnter checks once whether a claim of node 2 can be granted, and sets claim.hasEntered if so. The claim must be the
-// first on node 2. Node 1 must have no earlier claim, or have been stalled for SkipAfter.
+// first on node 2. If node 1 is stalled, the stall must have lasted SkipAfter. Otherwise node 1 must have no earlier
+// claim.
 func (p *peer) tryEnter(ctx context.Context, ref string, claim *peerClaim) error {
 	if p.claims[ref][0] != claim {
 		return nil
