@@ -296,7 +296,7 @@ func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 	l := &listing{
 		roots: roots, refs: o.refs, minAge: o.opts.OlderThan, cutoff: o.opts.Cutoff, memoryLimit: o.opts.Memory / candidateMemoryDivisor,
 		trashDir: o.trash.Dir() + "/", partitionPrefixes: hiddenPartitionPrefixes(o.tbl.Metadata()), rep: o.rep, expiring: o.opts.Expiring, usage: o.usage,
-		pending: streams.NewPending(o.tbl, o.opts.StreamMaxAge, func(path string) { o.uncommitted[tablepath.Parse(path).Hash()] = true }),
+		pending: streams.NewUncommitted(o.tbl, o.opts.StreamMaxAge, func(path string) { o.uncommitted[tablepath.Parse(path).Hash()] = true }),
 	}
 	o.log.Debug().Int("references", len(o.refs.files)).Strs("roots", roots).Msg("listing files")
 	return l, l.list(ctx, o.storage)

@@ -54,10 +54,10 @@ type Uncommitted struct {
 	found              func(path string)  // Receives each file that must be kept.
 }
 
-// NewPending returns an Uncommitted that calls found with each file that a streaming writer of tbl may still commit.
+// NewUncommitted returns an Uncommitted that calls found with each file that a streaming writer of tbl may still commit.
 // The calls are not concurrent. maxAge is how long such files are protected: zero means DefaultMaxAge, and a negative
 // value disables the protection.
-func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string)) *Uncommitted {
+func NewUncommitted(tbl *table.Table, maxAge time.Duration, found func(path string)) *Uncommitted {
 	p := &Uncommitted{tbl: tbl, maxAge: cmp.Or(maxAge, DefaultMaxAge), flinkCheckpoints: map[streamID]int64{}, found: found}
 
 	// File names do not include the branch, so the branch that is furthest behind decides.
@@ -78,7 +78,7 @@ func NewPending(tbl *table.Table, maxAge time.Duration, found func(path string))
 	return p
 }
 
-// Observe examines an unreferenced object of a listing, and passes its path to the callback of NewPending, as a file to
+// Observe examines an unreferenced object of a listing, and passes its path to the callback of NewUncommitted, as a file to
 // keep, if its name and age show that a streaming writer may still commit it. It must be called for every unreferenced
 // object, even one that is too young to delete: a young Flink manifest can list files that are old enough.
 func (u *Uncommitted) Observe(o store.Object) {
@@ -132,7 +132,7 @@ func (u *Uncommitted) listOutside(ctx context.Context, files *store.FS, roots []
 }
 
 // Resolve reads the manifests of the uncommitted Flink checkpoints, and passes their data and delete files to the
-// callback of NewPending, as files to keep. Call it after the last Observe. roots are the directories that the caller
+// callback of NewUncommitted, as files to keep. Call it after the last Observe. roots are the directories that the caller
 // has listed; if Flink stores its manifests elsewhere, Resolve lists that directory too. After an error, no orphan may
 // be deleted.
 func (u *Uncommitted) Resolve(ctx context.Context, files *store.FS, roots []string) error {
