@@ -86,6 +86,27 @@ func TestRewriteDeletes_RemovesUnused(t *testing.T) {
 	}
 }
 
+func TestRewriteDeletes_StaysWithinTheFilter(t *testing.T) {
+	e := newFixture(t, localtable.IDStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
+	e.AppendJSON(`{"id":1,"s":"a"}`, `{"id":2,"s":"a"}`, `{"id":3,"s":"a"}`, `{"id":4,"s":"b"}`, `{"id":5,"s":"b"}`, `{"id":6,"s":"b"}`)
+	data, _ := e.Files()
+	for _, df := range data {
+		e.deletePositions(df, position{df.FilePath(), 0})
+		e.deletePositions(df, position{df.FilePath(), 1})
+	}
+
+	for where, want := range map[string][]any{"": {"a", "a", "b", "b"}, "s = 'b'": {"b", "b"}} {
+		d, err := e.prepareDeletes(planner.Options{Where: where}, true)
+		require.NoError(t, err)
+
+		var merged []any
+		for _, df := range d.Changes().Remove {
+			merged = append(merged, df.Partition()[1000])
+		}
+		assert.ElementsMatch(t, want, merged, where)
+	}
+}
+
 func TestUnusedDeletes_KeepsCrossPartition(t *testing.T) {
 	e := newFixture(t, localtable.IDStringSchema, specOnS(iceberg.IdentityTransform{}), nil)
 	e.AppendJSON(`{"id":1,"s":"a"}`)

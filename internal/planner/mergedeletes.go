@@ -198,7 +198,7 @@ func (m *mergeSelector) positionMerges() (out []*PartitionDeletes) {
 		if len(all.Data) == 0 || !m.canMergePositions(all) {
 			continue
 		}
-		if merges := m.selectPositions(all); m.eager || (m.isSelected(all.Data) && m.isWorthwhile(merges)) {
+		if merges := m.selectPositions(all); m.isSelected(all.Data) && (m.eager || m.isWorthwhile(merges)) {
 			out = append(out, merges...)
 		}
 	}
@@ -254,7 +254,7 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 
 // isSelected reports whether the delete files of a partition may be merged, given its data files. At least one data
 // file must match Options.Where, and not be loaded only for reference (snapshot.Entry.Borrowed). The partition must
-// also have been idle for Options.MinPartitionIdle. Options.EagerDeletes bypasses this check.
+// also have been idle for Options.MinPartitionIdle.
 func (m *mergeSelector) isSelected(data []*snapshot.Entry) bool {
 	isOwned := func(e *snapshot.Entry) bool { return !e.Borrowed && m.plan.Snapshot.Matches(e) }
 	return slices.ContainsFunc(data, isOwned) && !m.plan.files.wasWrittenRecently(m.tbl, data)
