@@ -34,14 +34,15 @@ type Claim interface {
 
 // ClaimRequest identifies the claim that a round needs.
 type ClaimRequest struct {
-	Table table.Identifier // as the catalog spells it, so that all spellings of a name share a claim
-	UUID  string           // of the table; empty if it has none
+	// Table is the name of the table to claim, as the catalog spells it, so that all spellings share a claim.
+	Table table.Identifier
+	UUID  string // of the table; empty if it has none
 	// Finishing asks the Claimer not to shorten the wait because of the run's deadline. It is true if the round has
 	// already done its work, which a failure to acquire the claim would waste. It is also true for the one round that
 	// may start after the deadline (Committer.IsOvertime), and while replication on a ColdFront mesh lags.
 	Finishing bool
-	// KeepRecent asks the Claimer to keep Claim.IsRecent true through a long wait or hold. That costs more requests, so
-	// only retries ask for it.
+	// KeepRecent asks the Claimer to keep Claim.IsRecent true through a long wait or hold. Without it, a claim on a
+	// ColdFront mesh is too old for a commit after a few seconds. It costs more requests, so only retries ask for it.
 	KeepRecent bool
 }
 

@@ -35,9 +35,12 @@ type Catalog interface {
 
 // Defaults of Config.
 const (
-	DefaultRetryTimeout   = time.Minute
+	// DefaultRetryTimeout is how long a step retries without progress if Config.RetryTimeout is 0.
+	DefaultRetryTimeout = time.Minute
+	// DefaultResolveTimeout is how long a table is reloaded to learn a commit's outcome if Config.ResolveTimeout is 0.
 	DefaultResolveTimeout = 20 * time.Second
-	defaultMaxAttempts    = 100
+	// defaultMaxAttempts is how many attempts in a row may end without progress if Config.MaxAttempts is 0.
+	defaultMaxAttempts = 100
 )
 
 // Config has the dependencies and limits of a Committer. They are common to all steps on a table.
@@ -47,7 +50,9 @@ type Config struct {
 	Version string  // of compactor, for snapshot summaries
 	RunID   string  // identifies this run's commits; must be unique
 	Log     zerolog.Logger
-	Memory  int64 // budget in bytes for Committer.CheckMetadata; 0 means a default
+	// Memory is the budget in bytes for Committer.CheckMetadata, which checks the table before a step changes it. 0
+	// means a default.
+	Memory int64
 
 	// BookmarkKeys are additional summary keys in which other writers record their progress. Every new snapshot repeats
 	// their values, as it does for the keys that [bookmark.Inherited] knows.
@@ -59,7 +64,8 @@ type Config struct {
 	// files; see Rewrite.
 	StaleWriters bool
 	// WaitsForPublish postpones the step, with an UnpublishedError, while a commit to main would keep a
-	// write-audit-publish job from publishing its branch or staged snapshot. Scheduled runs set it.
+	// write-audit-publish job from publishing its branch or staged snapshot. Without it, the step commits regardless.
+	// Scheduled runs set it.
 	WaitsForPublish bool
 
 	// MaxHold is how long a round holds the claim before it yields to a waiting writer. 0 means that the round keeps
@@ -74,8 +80,8 @@ type Config struct {
 
 	// MaxAttempts is how many attempts in a row may end without progress before the step gives up. 0 means 100.
 	MaxAttempts int
-	// RetryTimeout limits the duration of attempts without progress. It counts from the first commit request or
-	// failure. 0 means DefaultRetryTimeout.
+	// RetryTimeout is how long a step keeps retrying without making progress before it gives up. It counts from the
+	// first commit request or failure. 0 means DefaultRetryTimeout.
 	RetryTimeout time.Duration
 	// ResolveTimeout limits how long the table is reloaded to learn the outcome of a commit, or to wait for a catalog
 	// that returns an outdated version. 0 means DefaultResolveTimeout.
@@ -99,14 +105,22 @@ type Committer struct {
 	identity catalog.Identity // detects that another table has taken the name
 	started  time.Time
 
-	retries               retryBudget
-	countedRounds         int   // rounds that count toward Config.MaxRounds
-	isWatchingLateDeletes bool  // a committed rewrite is watching for late deletes; see watchLateDeletes
-	hasRun                bool  // Run has reached its first round
-	allowsOvertime        bool  // the next round may start although the step's time is up
-	isOvertime            bool  // such a round has started
-	skipStatistics        bool  // new snapshots do not inherit the table's statistics
-	conclusion            error // the error that Result.Code explains; see ConcludeWithError
+	retries       retryBudget
+	countedRounds int // rounds that count toward Config.MaxRounds
+	// isWatchingLateDeletes is true while watchLateDeletes runs after a rewrite has committed. It repairs the deletes
+	// that other writers still commit against the replaced files.
+	isWatchingLateDeletes bool
+	// hasRun is true once Run has reached its first round, which starts even if the step's time is up.
+	hasRun bool
+	// allowsOvertime lets the next round start although the step's time is up, unless isOvertime is already set.
+	allowsOvertime bool
+	// isOvertime is true once the step has started the one extra round that it may get after its time is up.
+	isOvertime bool
+	// skipStatistics keeps new snapshots from inheriting the table's statistics. StopInheritingStatistics sets it.
+	skipStatistics bool
+	// conclusion is the error that was passed to ConcludeWithError, or nil. If the step ends with this error, End keeps
+	// Result.Code instead of reporting the step as interrupted.
+	conclusion error
 }
 
 // Begin returns the committer for the named step. The step works on main, unless tbl is a view of another branch (see

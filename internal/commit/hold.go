@@ -42,11 +42,14 @@ type hold struct {
 
 	isKeptRecent bool // the claim was acquired with ClaimRequest.KeepRecent
 
-	ctx     context.Context // canceled when the hold is to end; the cause is ErrYielded if it yields
-	cancel  context.CancelCauseFunc
-	watcher sync.WaitGroup       // the goroutine that yieldAfter starts
-	pinned  sync.Mutex           // locked while the claim must not be released
-	release func() time.Duration // idempotent; returns how long the claim was held
+	// ctx is canceled when the round is to release the claim. The cause is ErrYielded if it yields to another writer.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// watcher waits for the goroutine that yields the claim to a waiting writer. yieldAfter starts that goroutine.
+	watcher sync.WaitGroup
+	pinned  sync.Mutex // locked while the claim must not be released
+	// release releases the claim, and returns how long it was held. It is idempotent.
+	release func() time.Duration
 }
 
 // newHold starts the hold of a claim that was just acquired. The caller must call hold.end, which releases the claim.

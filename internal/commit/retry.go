@@ -27,9 +27,11 @@ type retryBudget struct {
 	maxAttempts int
 	timeout     time.Duration
 
-	attempts  int       // that have failed since the last progress
-	started   time.Time // when the timeout began; zero until the first request or invalidated work
-	isLagging bool      // an attempt has ended with errLagging
+	// attempts is the number of attempts that have failed since the step last made progress.
+	attempts int
+	started  time.Time // when the timeout began; zero until the first request or invalidated work
+	// isLagging is true once an attempt has failed because replication on a ColdFront mesh lags (errLagging).
+	isLagging bool
 }
 
 // reset restores the full budget of attempts and time. It is called whenever the step has made progress.

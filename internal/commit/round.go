@@ -37,14 +37,20 @@ type Round struct {
 	committer *Committer
 	started   time.Time
 
-	writtenAt    time.Time        // wall clock time before the first file was written
-	earlierFiles map[string]int64 // sizes in bytes, by path; see UseEarlierFiles
+	// writtenAt is the wall clock time just before the round's first file was written. The commit fails once that time
+	// is so long ago that orphan removal may have deleted the files.
+	writtenAt time.Time
+	// earlierFiles has the sizes in bytes, by path, of the files that the commit references but Files has not recorded,
+	// such as the outputs of workers. They are checked before the commit. UseEarlierFiles sets them.
+	earlierFiles map[string]int64
 
 	stepCtx    context.Context         // parent of every claim; unlike the work's context, it outlives a lost claim
 	cancelWork context.CancelCauseFunc // cancels the work's context; called when the claim is lost
 	backoffs   chan struct{}           // signals that the work is in a backoff, so that the hold may yield early
-	hold       *hold                   // nil before acquire and after release; a yield leaves it set
-	holds      int                     // how often the claim was acquired
+	// hold is the round's current possession of the claim. It is nil before acquire and after release, but stays set if
+	// the round yields.
+	hold  *hold
+	holds int // how often the claim was acquired
 	// commitHold is how long the round keeps the claim before it yields, even if Config.MaxHold is shorter. Only a
 	// backoff ends that time early. It is zero until the round acquires the claim for finished work or for a retry. It
 	// is then MinCommitHold, and doubles whenever it was too short to commit.

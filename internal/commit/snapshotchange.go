@@ -11,7 +11,9 @@ import (
 
 // snapshotChange is a Change that adds one snapshot to a branch.
 type snapshotChange struct {
-	runID, round string // in the snapshot's summary
+	// runID and round are the values that the new snapshot has in its summary. They identify the snapshot as this
+	// round's commit when the table is reloaded.
+	runID, round string
 }
 
 // Allows permits adding a snapshot, attaching statistics to it, and moving a ref.

@@ -21,22 +21,28 @@ type transaction struct {
 	round     *Round
 	committer *Committer
 	work      Prepared
-	// preparedIn is the value of Round.holds when Work.Prepare was called, which is 0 if the claim was not held. If the
-	// two values differ later, the claim has not protected the work's files throughout.
+	// preparedIn is how often the round had acquired the claim (Round.holds) when Work.Prepare was called, so 0 means
+	// that the claim was not held. If Round.holds is higher later, the claim has not protected the work's files
+	// throughout.
 	preparedIn int
 
 	base     *table.Table // the version to commit on, loaded during the current hold; nil if it must be loaded again
 	loadedAt time.Time    // start of the reported commit window: when base was loaded or, if later, the work was done
 	validOn  *table.Table // the version that the work was prepared or last rebased on; nil if unknown
 
-	request     *Request // the latest request, which was staged on validOn; nil before the first
-	stagedFrom  int      // how many files the round had written before it staged that request
+	request *Request // the latest request, which was staged on validOn; nil before the first
+	// stagedFrom is how many files the round had written before it staged the latest request. The files after those
+	// were written for that request.
+	stagedFrom  int
 	superseded  []string // files that were written for earlier requests
 	conflicted  bool     // a concurrent commit has made a request fail
 	isConfirmed bool     // ownership and files were checked during the current hold, after the work was prepared
 
-	sampled    map[string]bool // files whose check was slow, so that later holds check a sample; see confirmStorage
-	sampleSize int             // how many of those files a hold checks at most
+	// sampled has the paths of the files that took too long to look up in storage before the commit (confirmStorage).
+	// If the round acquires the claim again, it looks up only a sample of them.
+	sampled map[string]bool
+	// sampleSize is the most files of sampled that are looked up again after each acquisition of the claim.
+	sampleSize int
 
 	// inDoubt is a request whose outcome is unknown: the catalog may have applied it, or could still apply it. Such a
 	// request keeps the round from deleting the files that it may reference.

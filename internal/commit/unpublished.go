@@ -24,11 +24,12 @@ const maxAwaitedRetention = 14 * 24 * time.Hour
 // UnpublishedError means that a step must wait, because a commit to main would keep a write-audit-publish job from
 // publishing its branch or staged snapshot. It wraps ErrSkipped.
 type UnpublishedError struct {
-	// EndsByItself is false if only the operator can end the wait. Otherwise, the wait ends within
-	// history.MaxJobDuration plus Retention, unless another audit follows.
+	// EndsByItself is true if the postponed step can proceed without the operator's help, within history.MaxJobDuration
+	// plus Retention, unless another write-audit-publish job follows. It is false if the step stays postponed until the
+	// operator acts.
 	EndsByItself bool
-	// Retention is how long after its last write expiration drops the branch. It is zero if the end of the wait does
-	// not depend on expiration.
+	// Retention is how long after its last write the unpublished branch is dropped by an expiration, which lets the
+	// step proceed. It is zero if the step does not depend on an expiration to proceed.
 	Retention time.Duration
 
 	reason string

@@ -18,9 +18,9 @@ type Scope int
 
 // Scope values.
 const (
-	// ClaimWork covers loading, writing and committing, unless the round yields.
+	// ClaimWork holds the claim while the round loads the table, writes its files and commits, unless it yields.
 	ClaimWork Scope = iota
-	// ClaimCommit covers only the commit. A round that prepares nothing does not acquire the claim.
+	// ClaimCommit holds the claim only for the commit. A round that prepares nothing does not acquire the claim.
 	ClaimCommit
 )
 
@@ -106,10 +106,14 @@ type SendChecker interface {
 
 // Request is a staged commit together with the table version that it is based on.
 type Request struct {
-	base   *table.Table // loaded under the claim; the request asserts the head of its branch
+	// base is the version of the table that the request builds on, loaded under the claim. The request asserts the head
+	// of its branch.
+	base   *table.Table
 	staged table.TableCommit
 	change Change
-	files  *tableio.Files // written by this round, so that a snapshot that references one proves the commit
+	// files records the files that this round has written. A snapshot that references one of them proves that the
+	// request was applied.
+	files *tableio.Files
 }
 
 // MetadataUpdates returns a commit request for updates that add no snapshot, such as setting statistics. The request

@@ -44,7 +44,9 @@ type Conversion struct {
 	Skipped []SkippedFile
 	Failed  []error
 
-	version int // format version of the table, which determined the kind of the new deletes
+	// version is the table's format version when the deletes were converted. It determined whether they became position
+	// delete files or deletion vectors, so the conversion cannot be committed after it has changed.
+	version int
 	outputs []convertedFile
 }
 

@@ -64,13 +64,17 @@ func (k *keyReaders) get(ids []int) (*datafile.Reader, error) {
 // same partition, or to the whole table. For each key, it stores a 128-bit hash and the highest sequence number at
 // which the key was deleted.
 type equalityKeySet struct {
-	ids     []int            // sorted field IDs
+	// ids are the field IDs of the key columns, sorted.
+	ids     []int
 	reader  *datafile.Reader // decodes only the key columns
 	columns *schema.Schema
 	shards  [keyShards]keyShard
-	newest  int64 // highest sequence number of the delete files
+	// newest is the highest sequence number of the set's delete files. They delete nothing from a data file whose
+	// sequence number is at least that high.
+	newest int64
 	// nullLevels records, for each nested key column, whether deleted keys are null in the field itself or in an
-	// enclosing struct. Bit n is set if a key is null at Parquet definition level n. See checkNulls.
+	// enclosing struct. Bit n is set if a key is null at Parquet definition level n. Readers disagree on whether the
+	// two kinds of null match, so checkNulls rejects a data file in which that could matter.
 	nullLevels []uint64
 }
 
@@ -79,7 +83,9 @@ type equalityKeySet struct {
 type keyShard struct {
 	mu          sync.Mutex
 	maxSequence map[xxh3.Uint128]int64 // by key hash: the highest sequence number of a delete
-	filter      keyFilter              // built from maxSequence once all keys are loaded
+	// filter is a Bloom filter of the keys in maxSequence, which spares most rows a lookup in that map. It is built
+	// once all keys are loaded.
+	filter keyFilter
 }
 
 // shardOf returns the index of the keyShard that holds a key hash. It uses bits of the hash that play no part in the
@@ -137,9 +143,12 @@ func (f keyFilter) mayContain(key xxh3.Uint128) bool {
 type equalityMatcher struct {
 	readers keyReaders
 	pool    *parallel.Pool
-	mu      sync.Mutex                   // guards the sets, except for their shards
-	sets    map[string][]*equalityKeySet // by snapshot.Entry.Scope, or "" for deletes of the whole table
-	// pass is the current pass, from 0, and passes is their number. See inPass.
+	mu      sync.Mutex // guards the sets, except for their shards
+	// sets holds the deleted keys by partition (snapshot.Entry.Scope), with one set for each list of key columns. The
+	// map key "" is for deletes that apply to the whole table.
+	sets map[string][]*equalityKeySet
+	// pass is the number of the current pass over the files, from 0, and passes is how many there are. Each pass loads
+	// only the deleted keys whose hash modulo passes equals pass. passes is 1 if all keys fit in memory.
 	pass, passes uint64
 }
 

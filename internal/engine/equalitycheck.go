@@ -22,7 +22,9 @@ import (
 // deriving them from partitions.
 type equalityChecker struct {
 	auditor
-	keyMemory int64                         // bytes for the deleted keys of one pass
+	// keyMemory is the memory in bytes for holding deleted keys. If they need more, the files are read in several
+	// passes, each for a part of the keys.
+	keyMemory int64
 	deleted   map[string]*deletefile.Bitmap // receives the deleted rows, by data file path
 }
 

@@ -24,11 +24,13 @@ const (
 // values that become dictionary-encoded, and to wide tables, whose decoded rows and parsed footers can be a hundred
 // times larger than their pages.
 type fragmentBuffer struct {
-	limits   rowGroupLimits
-	maxBytes int64 // memory for the fragments
+	limits rowGroupLimits
+	// maxBytes is the most memory that the buffered row groups may take together.
+	maxBytes int64
 
-	list        fragments
-	rows, bytes int64 // totals of list
+	list fragments
+	// rows and bytes are the totals of the buffered row groups.
+	rows, bytes int64
 }
 
 // accepts reports whether an encoded output row group is worth buffering, to merge it with its neighbors. Metadata or

@@ -34,31 +34,42 @@ type groupWriter struct {
 	group    planner.Group
 	memory   groupMemory
 	share    *resourceShare
-	order    rowsort.Order // empty for bin-packing
+	// order is the order into which the rows are sorted. It has no keys for bin-packing, which keeps the input order.
+	order rowsort.Order
 
-	stored *iceberg.Schema // the fields of the outputs, under the names that files use
+	// stored is the schema of the output files, with the column names as Parquet files spell them.
+	stored *iceberg.Schema
 	opts   splice.Options
 	limits rowGroupLimits
 	reader *inputReader
 	output *outputWriter
-	queue  *outputQueue // leads to output while rows are written
+	// queue encodes row groups and passes them to output. It is nil until the first input row group has arrived.
+	queue *outputQueue
 
-	pending     pendingInputs
-	permutation *permutation // records the sort for a rebase; may be nil
+	pending pendingInputs
+	// permutation records how the sort moves the rows, so that concurrent position deletes can be rebased onto the
+	// outputs. It is nil if the rows are not sorted, or if their moves are not recorded.
+	permutation *permutation
 }
 
 // attempt holds the settings with which a group is rewritten again, after earlier attempts have failed. The zero value
 // is the first attempt.
 type attempt struct {
-	leastMemory      int64 // least bytes to reserve, without the garbage collector's headroom
-	mixesNullability bool  // the inputs differ in which columns are required, so the table's schema decides
+	// leastMemory is the least memory in bytes that the group reserves, without the garbage collector's headroom. It is
+	// 0 until an attempt has failed for lack of memory.
+	leastMemory int64
+	// mixesNullability is set after an attempt has found that the inputs differ in which columns are required. The
+	// outputs then follow the table's schema. Without it, an optional column stays required if the inputs store it that
+	// way, so that their pages can be spliced.
+	mixesNullability bool
 }
 
 // tableSettings caches the output schema and the writer options of a table for all groups of one call of Rewrite,
 // because computing them costs more than rewriting a tiny group does.
 type tableSettings struct {
 	once sync.Once
-	// stored has the fields of the outputs without and with row lineage, under the names that files use.
+	// stored has the schema of the output files, with the column names as Parquet files spell them. Element 0 lacks the
+	// row lineage columns, and element 1 has them.
 	stored [2]*iceberg.Schema
 	opts   splice.Options
 	err    error
@@ -92,8 +103,12 @@ func hasLineage(tbl *table.Table, g planner.Group) bool {
 type pendingInputs struct {
 	rowGroups   []splice.RowGroup
 	rows, bytes int64
-	cost        int64 // bytes of inputReader.memory to release once the rows are processed
-	metadata    int64 // estimated bytes of parsed footers, which exceed the size of tiny files
+	// cost is the memory in bytes that the reader has reserved for rowGroups. It must be released from
+	// inputReader.memory once the rows are processed.
+	cost int64
+	// metadata estimates the memory in bytes for the parsed footer metadata of rowGroups. For tiny files, that is more
+	// than the data takes.
+	metadata int64
 }
 
 func (p *pendingInputs) add(rg splice.RowGroup) {

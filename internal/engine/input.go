@@ -41,7 +41,9 @@ const (
 type inputRowGroup struct {
 	splice.RowGroup
 	input *inputFile
-	cost  int64 // bytes of inputReader.memory that the receiver must release
+	// cost is the memory in bytes that the reader has reserved for this row group. The receiver must release it from
+	// inputReader.memory once the rows are processed, or reading stalls.
+	cost int64
 }
 
 // inputFile is an input file that stays open until it has been downloaded whole, or until its last row group has been
@@ -54,30 +56,49 @@ type inputFile struct {
 // row groups in order. A small file is downloaded whole. A large file, above maxWholeFetchBytes, is loaded one row
 // group at a time, except for the row groups that the object store copies server-side.
 type inputReader struct {
-	storage     iceio.IO
-	files       *datafile.Reader
-	ranges      tableio.Ranges  // nil if the object store has no tail reads and server-side copies
-	copyOptions *splice.Options // output options; nil disables server-side copies
+	storage iceio.IO
+	files   *datafile.Reader
+	// ranges reads the tails of files, and tells whether the object store can copy between two paths. It is nil if the
+	// store supports neither tail reads nor server-side copies.
+	ranges tableio.Ranges
+	// copyOptions are the writer options of the outputs, which a row group must satisfy to be copied server-side. If it
+	// is nil, all row groups are downloaded.
+	copyOptions *splice.Options
 	limits      groupMemory
 	rowGroups   rowGroupLimits
-	memory      *parallel.Semaphore           // bytes of loaded inputs
-	isTooCoarse func(splice.RowGroup) bool    // see groupWriter.isTooCoarse
+	// memory limits the total bytes of the inputs that are loaded and not yet processed.
+	memory *parallel.Semaphore
+	// isTooCoarse reports whether an input row group is so large that it must be divided for the output files to have
+	// similar sizes. Such a row group is never copied server-side.
+	isTooCoarse func(splice.RowGroup) bool
 	deleted     map[string]*deletefile.Bitmap // rows to omit, by input path
 
-	copyTarget   string               // a sample output path for CanCopy
-	needsIndexes func() (bool, error) // caches hasIndexedInputs
+	// copyTarget is a sample output path, with which the reader asks whether the object store can copy from an input.
+	copyTarget string
+	// needsIndexes reports whether so much of the input has page indexes that the outputs must have them too. A row
+	// group without page indexes is then not copied server-side. The result is computed once.
+	needsIndexes func() (bool, error)
 
-	// These are set before the first row group is sent.
-	inputs  []snapshot.File
-	columns *schema.Schema   // of the first file, and therefore of the outputs
-	shared  splice.Encodings // see findSharedEncodings
+	// The next three fields are set before the first row group is sent.
 
-	// splicedRows and splicedBytes total the row groups since the last server-side copy. See completesFragment.
+	// inputs are the data files of the group.
+	inputs []snapshot.File
+	// columns is the Parquet schema with which the first input is read, and therefore that of the outputs.
+	columns *schema.Schema
+	// shared has, for each column, the encodings that all inputs use although not every reader supports them, such as
+	// DELTA_BYTE_ARRAY. The outputs may keep those encodings.
+	shared splice.Encodings
+
+	// splicedRows and splicedBytes total the row groups that were downloaded since the last server-side copy. If they
+	// are too few for an output row group, the next row group may be downloaded too, to be merged with them.
 	splicedRows, splicedBytes int64
 
-	mu            sync.Mutex
-	notCopied     map[string]int // see Result.NotCopied
-	largestFooter int64          // estimated bytes after parsing; 0 until a file has been opened
+	mu sync.Mutex
+	// notCopied counts, by reason, how often a server-side copy was ruled out. It becomes Result.NotCopied.
+	notCopied map[string]int
+	// largestFooter estimates the bytes of the largest parsed footer so far, which limits how many files are open at
+	// once. It is 0 until a file has been opened.
+	largestFooter int64
 }
 
 func newInputReader(storage *tableio.Storage, files *datafile.Reader, share *resourceShare) *inputReader {

@@ -199,8 +199,9 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 // inspector looks for files that are missing, corrupt or unsupported, on behalf of findUnusable. It examines the delete
 // files first, and then each data file.
 type inspector struct {
-	rows   *datafile.Reader
-	memory *groupMemory // limits for decoding; nil to read only footers
+	rows *datafile.Reader
+	// memory has the limits within which the rows of each data file are decoded. If it is nil, only footers are read.
+	memory *groupMemory
 
 	deleteProblems sync.Map // path of an unusable delete file → error
 }

@@ -55,8 +55,9 @@ func rowGroupMetadataSize(file *splice.File) int64 {
 // an example. All sizes are bytes of live memory, which excludes the garbage collector's headroom. The limits overlap,
 // so they do not add up to total.
 type groupMemory struct {
-	ahead     int64 // for input files that are opened before their rows are needed
-	fragments int64 // for small output row groups that wait to be merged; see fragmentBuffer
+	ahead int64 // for input files that are opened before their rows are needed
+	// fragments is the memory for small output row groups that are buffered to be merged with each other.
+	fragments int64
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // for the inputs of the output row group being assembled
 	page      int64 // the largest input page that can be decoded, by its uncompressed size

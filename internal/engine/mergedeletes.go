@@ -47,9 +47,11 @@ type DeleteRewrite struct {
 	// Remaining is the number of merges deferred to a later call.
 	Remaining int
 
+	// created has the paths of all files that RewriteDeletes created, so that they can be deleted after a failure.
 	created []string
 
-	version    int                // format version of the table
+	// version is the table's format version when the merges were written. A rebase drops them if it has changed.
+	version    int
 	snapshot   *snapshot.Snapshot // the snapshot of SnapshotID, which Rebase compares with the new one
 	partitions []mergedPartition
 }

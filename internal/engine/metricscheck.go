@@ -28,9 +28,14 @@ type metricsCheck struct {
 type columnMetrics struct {
 	iceberg.NestedField
 
-	lower, upper any   // normalized; nil unless all outputs with values have exact bounds
-	nulls        int64 // of the outputs, minus those of the inputs so far
-	hasNulls     bool  // every file has a null count
+	// lower and upper are the lowest and the highest bound of the outputs, decoded for scalar.Compare. They are nil
+	// unless all outputs with values in the column have exact bounds.
+	lower, upper any
+	// nulls is the null count of the outputs, minus that of the inputs compared so far. It should end at 0 if no row
+	// was deleted.
+	nulls int64
+	// hasNulls reports whether every file so far has a null count for the column. If not, nulls means nothing.
+	hasNulls bool
 }
 
 // findSuspicious reports, for each result, whether the column metrics of its outputs contradict those of its inputs.

@@ -41,20 +41,27 @@ type rows interface {
 type outputWriter struct {
 	tbl     *table.Table
 	storage iceio.WriteFileIO
-	builder *splice.Builder // set once the schema is known
+	// builder encodes row groups and creates the writer of each file. It is nil until the first input row group has
+	// determined the schema.
+	builder *splice.Builder
 	sizer   *sizer
 	limits  rowGroupLimits
 	growth  growthLimit
-	held    fragmentBuffer  // small row groups to write before any further rows
-	suffix  string          // of file names
-	next    datafile.Output // describes the open or the next file
+	// held buffers small row groups so that they can be merged. They must be written before any later rows.
+	held fragmentBuffer
+	// suffix ends the name of each output file, such as "-merged.parquet".
+	suffix string
+	// next has the path, partition and metrics modes of the open file, or of the next file if none is open.
+	next datafile.Output
 
-	onAppend func(rowsDone int64) // called after each row group
+	// onAppend is called after each row group is added to a file, with the number of rows written so far.
+	onAppend func(rowsDone int64)
 
 	file   iceio.FileWriter // nil if no file is open
 	writer *splice.Writer
 
-	files []iceberg.DataFile // the closed files
+	// files describes the output files that are complete and closed.
+	files []iceberg.DataFile
 	pages column.Counts
 }
 

@@ -18,26 +18,33 @@ import (
 // happens to finish. That makes the outputs independent of timing. The goroutine also waits when a file is expected to
 // be full, so that the next file is planned from measured sizes.
 type outputQueue struct {
-	output     *outputWriter
-	share      *resourceShare
-	work       *errgroup.Group // runs the tasks; its context is the one that the methods receive
+	output *outputWriter
+	share  *resourceShare
+	// work runs the queued operations. The queue's methods must be called with its context.
+	work       *errgroup.Group
 	newBuilder func() *splice.Builder
-	// measuresFirst makes the queue wait for the first row group before it starts another, because the size of the
-	// inputs predicts that of the outputs too poorly.
+	// measuresFirst makes the queue finish the first row group before it starts another. It is set if the size of the
+	// inputs predicts that of the outputs too poorly. Without it, row groups are encoded concurrently from the start.
 	measuresFirst bool
 
-	forecast outputPosition    // expected progress of output once all tasks have finished
-	tasks    []*outputTask     // started and not yet removed by collectWhile, oldest first
-	idle     []*splice.Builder // builders that no task uses
+	// forecast estimates how many rows will be written, and how full the open file will be, once all queued operations
+	// have finished.
+	forecast outputPosition
+	// tasks are the queued operations, oldest first. A finished one stays until collectWhile removes it.
+	tasks []*outputTask
+	idle  []*splice.Builder // builders that no task uses
 
-	// Totals of the tasks.
+	// rowGroups, rows and bytes total the queued operations: the row groups that they write, the rows in those, and the
+	// memory for encoding them.
 	rowGroups, rows, bytes int64
 }
 
 // outputTask is an operation in an outputQueue, such as writing a row group or closing a file. These operations run
 // concurrently, but each uses the outputWriter only after the previous one has finished.
 type outputTask struct {
-	builder     *splice.Builder // nil if the task has no row group
+	// builder encodes the task's row group. It is nil if the task writes none.
+	builder *splice.Builder
+	// rows is the number of rows that the task writes, and bytes is the memory for encoding them.
 	rows, bytes int64
 
 	done     chan struct{}  // closed if the task succeeds
@@ -46,10 +53,15 @@ type outputTask struct {
 
 // queuedRows is a request to an outputQueue to write one output row group.
 type queuedRows struct {
-	rows       rows
-	count      int64  // number of rows
-	bytes      int64  // memory for building them; 0 if the caller accounts for it
-	isCutShort bool   // see outputWriter.write
+	rows  rows
+	count int64 // number of rows
+	// bytes estimates the memory for encoding the rows, which counts toward the queue's limit. It is 0 for sorted rows,
+	// whose memory the caller accounts for.
+	bytes int64
+	// isCutShort means that the row group ends only because of a memory limit or a size estimate, and not because the
+	// output file or the input ends. If it turns out small, it may then be buffered and merged with the next row group.
+	// Without isCutShort, it does not wait for later rows.
+	isCutShort bool
 	release    func() // called once the rows are no longer needed, even after an error
 }
 

@@ -24,7 +24,8 @@ const rowNumberBytes = 4
 // file per group would exhaust the file descriptors.
 type permutationFile struct {
 	open func() (rowsort.File, error)
-	size atomic.Int64 // bytes that sections have reserved
+	// size is the number of bytes of the file that have been assigned to groups so far.
+	size atomic.Int64
 }
 
 // newPermutationFile returns a permutationFile whose temporary file is created in dir on first use, and deleted when
@@ -45,7 +46,9 @@ func newPermutationFile(files *tableio.Files, dir string) *permutationFile {
 type permutation struct {
 	section *io.SectionReader
 	buffer  *bufio.Writer
-	rows    int64 // rows recorded so far; they exceed the section if the manifests understate them
+	// rows is the number of rows recorded so far. If the manifests understate the group's rows, it can exceed the
+	// number that section has room for.
+	rows int64
 }
 
 // newPermutation reserves a byte range of f in which to record the sort of up to the given number of rows. It returns

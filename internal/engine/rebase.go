@@ -81,8 +81,9 @@ func (r *Rewriter) Rebase(ctx context.Context, tbl *table.Table, files *tableio.
 
 // rebaser holds what is needed to adapt results to a newer snapshot, one result at a time.
 type rebaser struct {
-	tbl      *table.Table
-	schema   *iceberg.Schema // of tbl, which copies it on every access
+	tbl *table.Table
+	// schema is the current schema of tbl. It is kept here because tbl copies it on every access.
+	schema   *iceberg.Schema
 	storage  iceio.WriteFileIO
 	head     *planner.Plan // plan of the newer snapshot
 	sequence int64         // data sequence number of the outputs

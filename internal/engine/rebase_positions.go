@@ -18,7 +18,9 @@ type deletions map[string]fileDeletions
 // fileDeletions holds the rows that are deleted by position from one data file, and identifies the delete files that
 // they were read from.
 type fileDeletions struct {
-	keys []string // the result of deleteKeys for those delete files
+	// keys identifies the delete files that rows was read from, with one string each, sorted. The string is the path,
+	// to which a deletion vector adds its offset and its data file.
+	keys []string
 	rows *deletefile.Bitmap
 }
 

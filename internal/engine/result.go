@@ -36,11 +36,18 @@ type Result struct {
 	// Deletes are the delete files that Rebase wrote for rows that were deleted concurrently.
 	Deletes []iceberg.DataFile
 
-	ordered     bool           // the outputs preserve the input row order
-	permutation *permutation   // how sorting moved the rows; nil if unsorted or not recorded
-	created     []string       // every path that the group created
-	files       *tableio.Files // I/O of the whole Rewrite call; nil for a group that another process rewrote
-	cache       *tableio.Cache // inputs of the whole Rewrite call; Check empties it
+	ordered bool // the outputs preserve the input row order
+	// permutation records how sorting moved the rows, so that concurrent position deletes can be rebased onto the
+	// outputs. It is nil if the rows were not sorted, or if their moves were not recorded.
+	permutation *permutation
+	// created has the path of every file that the rewrite of the group created.
+	created []string
+	// files is the I/O that created the outputs, shared by all groups of one Rewrite call. It is nil for a group that
+	// another process rewrote.
+	files *tableio.Files
+	// cache holds the input files that the Rewrite call downloaded for all its groups, so that Check need not download
+	// them again. Check empties it.
+	cache *tableio.Cache
 	// dropped holds, by input path, all rows omitted from a group that has equality deletes. It is
 	// nil for a group that another process rewrote, until Check has run.
 	dropped map[string]*deletefile.Bitmap

@@ -31,7 +31,9 @@ type Options struct {
 	Memory int64
 	// Parallel is the number of groups rewritten concurrently. Values below 1 mean 1.
 	Parallel int
-	// Verify makes Check call Verify for every group.
+	// Verify makes Check read the inputs and outputs of every group again, and compare all values. Without it, Check
+	// does so only for groups whose column metrics look wrong. Verify also extends the check of a conversion from a
+	// sample to all files.
 	Verify bool
 	// Progress, when set, is called after each output row group, and while a sort reads its inputs. Calls come from
 	// several goroutines.
@@ -43,7 +45,7 @@ type Options struct {
 	// TempSpace limits the disk space for sort spills. The default is no limit.
 	TempSpace *rowsort.Space
 	// Recompress disables server-side copies. If the table sets a compression level, spliced pages are also compressed
-	// again at that level.
+	// again at that level. Without Recompress, a change of that level alone does not affect spliced or copied pages.
 	Recompress bool
 	// ServerSideCopy selects which row groups of large files the object store copies. The
 	// default is splice.CopyAuto.
@@ -62,12 +64,18 @@ type Progress struct {
 type Rewriter struct {
 	opts   Options
 	faults Faults
-	memory *semaphore.Weighted // bytes of Options.Memory; nil if there is no limit
+	// memory hands out the bytes of Options.Memory to the groups. It is nil if there is no limit.
+	memory *semaphore.Weighted
 
-	// The groups of one call share these. They are set only in the copy of the Rewriter that the call makes.
-	settings     *tableSettings
+	// The groups of one call share the remaining fields, which are set only in that call's copy of the Rewriter.
+
+	// settings caches the output schema and the writer options of the table.
+	settings *tableSettings
+	// permutations records how sorting moves rows, for rebases. It is nil if the caller calls RewritePart directly.
 	permutations *permutationFile
-	unfinished   *atomic.Int64 // groups that still need a CPU; those of concurrent calls count throughout
+	// unfinished counts the groups that wait or still need a CPU. As it falls, the running groups get more memory and
+	// workers. It includes the groups of concurrent RewritePart calls, and never counts those down.
+	unfinished *atomic.Int64
 }
 
 // New returns a Rewriter.

@@ -45,9 +45,15 @@ func maxRowGroupBytes(props iceberg.Properties, target planner.Target) int64 {
 type rowGroupLimits struct {
 	rows, bytes int64 // the most rows and input bytes for one output row group
 	inputBytes  int64 // the size above which an input row group is divided
-	tableBytes  int64 // see maxRowGroupBytes; unlike inputBytes, it does not depend on memory
-	isAuto      bool  // the table sets neither the size nor the row count of row groups
-	hasKey      bool  // the table's owner chose an order, presumably for lookups
+	// tableBytes is the size limit that the table's settings give, 64 MiB by default. Unlike inputBytes, it is not
+	// lowered to fit the memory. An encoded row group that far exceeds it is split.
+	tableBytes int64
+	// isAuto reports whether the table sets neither the size nor the row count of row groups. compactor then chooses a
+	// size that suits scans or lookups. Otherwise it fills row groups up to rows and bytes.
+	isAuto bool
+	// hasKey reports whether the table or the options declare an order, presumably for lookups by its key. With isAuto,
+	// row groups are then smaller, so that a lookup reads less.
+	hasKey bool
 }
 
 // newRowGroupLimits returns the limits for the output row groups of g. memory is the number of bytes that the inputs of

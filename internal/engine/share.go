@@ -48,8 +48,10 @@ func (r *Rewriter) groupShare() int64 {
 
 // parallelism says how much work one group may do concurrently, given its share of the CPUs and the memory.
 type parallelism struct {
-	workers     int64 // column chunks that are processed concurrently
-	workerBytes int64 // memory for the buffers of all workers, which reserve nothing
+	workers int64 // column chunks that are processed concurrently
+	// workerBytes is the memory that the buffers of all workers may take together. It is not reserved separately from
+	// Options.Memory.
+	workerBytes int64
 	queueBytes  int64 // memory beyond the group's reservation, for building several row groups at once
 }
 
@@ -80,10 +82,14 @@ type resourceShare struct {
 	rewriter *Rewriter
 	base     groupMemory // the reservation with which the group started
 
-	workers *parallel.Semaphore // column chunks that are processed concurrently
-	inputs  *parallel.Semaphore // bytes of loaded inputs
-	pages   *parallel.Semaphore // see column.Options.PageMemory
-	extra   int64               // live bytes that grow has reserved beyond base
+	// workers limits the number of column chunks that are processed concurrently.
+	workers *parallel.Semaphore
+	// inputs limits the total bytes of the inputs that are loaded and not yet processed.
+	inputs *parallel.Semaphore
+	// pages limits the bytes that the workers use together for pages that are larger than usual.
+	pages *parallel.Semaphore
+	// extra is the memory in bytes that the group has gained beyond base, without the garbage collector's headroom.
+	extra int64
 }
 
 // newResourceShare returns the resourceShare of a group that has reserved the memory base. It takes extra memory if

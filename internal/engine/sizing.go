@@ -22,8 +22,9 @@ import (
 // left at the end. It relies on the size of the inputs until the first row group is written, and on measurements
 // afterward. rowsLeftInFile has an example.
 type sizer struct {
-	target              planner.Target
-	rowsTotal           int64   // in all outputs
+	target planner.Target
+	// rowsTotal is the number of rows that all outputs of the group will have together.
+	rowsTotal           int64
 	rowsDone, bytesDone int64   // written so far
 	rowsEnd             int64   // the value of rowsDone at which the last output or the current partition ends
 	bytesPerRow         float64 // estimated compressed size of an output row
@@ -120,11 +121,17 @@ const (
 // table. Both the compressed and the uncompressed size must exceed the limit, because a change of codec explains the
 // growth of only one.
 type growthLimit struct {
-	factor               int64        // the growth allowed; 0 if the table's settings explain any growth
-	input                int64        // size of the input files
-	inputUncompressed    atomic.Int64 // of the row groups that have been read
-	expandsDeltas        atomic.Bool  // see splice.RowGroup.ExpandsDeltas
-	output, uncompressed int64        // page bytes written, compressed and uncompressed
+	// factor is how many times as large as the inputs the outputs may be. It is 0, for no limit, if the table's
+	// settings restrict dictionaries and so explain any growth.
+	factor int64
+	// input is the total size in bytes of the input files.
+	input int64
+	// inputUncompressed is the uncompressed size in bytes of the input row groups that have been read so far.
+	inputUncompressed atomic.Int64
+	// expandsDeltas is set once an input column loses its delta encoding in the outputs. That can make the column grow
+	// by any factor, so the limit then no longer applies.
+	expandsDeltas        atomic.Bool
+	output, uncompressed int64 // page bytes written, compressed and uncompressed
 }
 
 func newGrowthLimit(tbl *table.Table, g planner.Group) growthLimit {

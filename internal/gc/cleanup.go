@@ -61,15 +61,25 @@ type Cleanup struct {
 	opts  CleanupOptions
 	log   zerolog.Logger
 
-	intent    *pendingDelete   // for this run's commit, from Record until Confirm or Abandon
-	due       []*pendingDelete // the work of the next Sweep
-	obsolete  []*pendingDelete // finished, abandoned or invalid; to be removed from the record
-	outside   map[string]bool  // dead files in the record that are where compactor may not delete
-	recordErr error            // why the latest update of the record failed, or nil
+	// intent is the entry of _compactor/cleanup.json for the commit that this run is about to make. Record sets it, and
+	// Confirm or Abandon clears it.
+	intent *pendingDelete
+	// due holds the entries of _compactor/cleanup.json whose files the next Sweep deletes.
+	due []*pendingDelete
+	// obsolete holds the entries that are finished, abandoned or invalid. The next update of _compactor/cleanup.json
+	// removes them.
+	obsolete []*pendingDelete
+	// outside has the paths of the expired files that _compactor/cleanup.json lists as kept, because they are outside
+	// the directories in which compactor may delete.
+	outside map[string]bool
+	// recordErr is why the latest update of _compactor/cleanup.json failed, or nil.
+	recordErr error
 
-	verdict   ownership.Verdict // set by CheckOwnership
-	guests    []ownership.Guest // other tables that write to the table's location
-	predicted *reachability     // what Predict has read, until the next sweep takes it over
+	// verdict is the result of CheckOwnership. It lists the metadata files that another catalog may use.
+	verdict ownership.Verdict
+	guests  []ownership.Guest // other tables that write to the table's location
+	// predicted holds the manifests that Predict has read, so that the next Sweep need not read them again.
+	predicted *reachability
 	trash     *trash.Trash
 
 	swept  result.FileSweep // the counts of all sweeps so far

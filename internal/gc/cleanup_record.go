@@ -44,26 +44,30 @@ const maxOutsideFiles = 25_000
 //
 // The record is untrusted. Cleanup.Sweep takes from it only where to start, and checks each file against the table.
 type pendingDelete struct {
-	ID        string `json:"id"`
-	TableUUID string `json:"table-uuid"` // Tables can share a location.
+	ID string `json:"id"`
+	// TableUUID identifies the table that the entry belongs to. Tables that share a location also share the record.
+	TableUUID string `json:"table-uuid"`
 
-	Snapshots  []recordedSnapshot `json:"snapshots"`            // the snapshots that the commit expires
-	Statistics []string           `json:"statistics,omitempty"` // their statistics files
+	Snapshots []recordedSnapshot `json:"snapshots"` // the snapshots that the commit expires
+	// Statistics has the paths of the statistics files of the expired snapshots.
+	Statistics []string `json:"statistics,omitempty"`
 	// Boundary holds the first and last snapshots of each stretch of history that the commit retains, such as S3 and S6
 	// if S3 to S6 remain. A sweep keeps their files even if they are no longer in the table, because another expiration
 	// may have removed them with the intent to keep their files.
 	Boundary []recordedSnapshot `json:"boundary,omitempty"`
-	// Outside lists dead files that a sweep had to keep because they are outside the table's directories. They wait
-	// until the operator permits their location. An entry with such files has no snapshots.
+	// Outside lists files of expired snapshots that could not be deleted, because they are outside the table's
+	// directories. They wait until the operator permits their location. An entry with such files has no snapshots.
 	Outside []string `json:"outside,omitempty"`
 
-	// UnconfirmedOn is the metadata file that the commit builds on. It is cleared once the commit is known to have
-	// applied without losing a branch or tag. No file may be deleted before then.
+	// UnconfirmedOn is the location of the metadata file that the expiration's commit builds on. It is cleared once
+	// that commit is known to have applied without losing a branch or tag. While it is set, none of the entry's files
+	// may be deleted.
 	UnconfirmedOn string `json:"unconfirmed-on,omitempty"`
-	// GracePeriod is how long the files must remain restorable.
+	// GracePeriod is how long the files must stay in the trash, even if a later run removes them. Zero requires no time
+	// in the trash.
 	GracePeriod time.Duration `json:"grace-period-ns,omitempty"`
-	// KeptFor is set if the last Cleanup.Sweep has kept some of the files because a metadata file that another catalog
-	// may use still references them. It lists the metadata files that another catalog may use.
+	// KeptFor lists the metadata files that another catalog may use, if the last Cleanup.Sweep has kept some of the
+	// entry's files because those metadata files reference them. Otherwise it is empty.
 	KeptFor []string `json:"kept-for,omitempty"`
 
 	isResumed bool // the entry was read from the record, not created by this run

@@ -21,7 +21,8 @@ import (
 type DeleteOptions struct {
 	// GracePeriod is how long removed files stay in the trash. Zero deletes them at once.
 	GracePeriod time.Duration
-	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false.
+	// OverrideDeleteDisabled deletes files even if the catalog sets s3.delete-enabled=false. Without it, that setting
+	// keeps the step from deleting any file of the table.
 	OverrideDeleteDisabled bool
 	Budget                 *Budget // limits the number of deletes; nil means no limit
 	Memory                 int64   // the step's memory budget in bytes

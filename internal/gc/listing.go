@@ -25,25 +25,40 @@ import (
 // collects the candidates, which are the unreferenced files that are old enough to be orphans. It also collects the
 // signs of other tables in those directories.
 type listing struct {
-	roots             []string             // Directories to list.
-	refs              *references          // The files that the table references.
-	minAge            time.Duration        // See OrphanOptions.OlderThan.
-	cutoff            time.Time            // See OrphanOptions.Cutoff.
-	memoryLimit       int64                // Maximum bytes for candidates; 0 means no limit.
-	partitionPrefixes []string             // Result of hiddenPartitionPrefixes.
-	trashDir          string               // With a trailing slash. Its objects are not counted.
-	rep               *result.Orphans      // Receives the counts.
-	pending           *streams.Uncommitted // Finds the files that streaming writers may still commit.
-	expiring          result.PathHashes    // See OrphanOptions.Expiring.
-	usage             *usageTally          // Nil unless storage usage is measured.
+	roots []string    // Directories to list.
+	refs  *references // The files that the table references.
+	// minAge is the age that an unreferenced file must have to be an orphan, by the object store's clock.
+	minAge time.Duration
+	// cutoff, if not zero, also requires that an orphan was last modified before this time.
+	cutoff time.Time
+	// memoryLimit is how many bytes the list of possible orphans may use before the listing fails. 0 means no limit.
+	memoryLimit int64
+	// partitionPrefixes are the prefixes of partition directories that only look hidden, such as "_day=". Files under
+	// them can still be orphans.
+	partitionPrefixes []string
+	// trashDir is the table's trash directory, with a trailing slash. Its objects do not count as listed files.
+	trashDir string
+	rep      *result.Orphans      // Receives the counts.
+	pending  *streams.Uncommitted // Finds the files that streaming writers may still commit.
+	// expiring holds, in a dry run, the files that the preceding expiration would have deleted. They are not reported
+	// as orphans.
+	expiring result.PathHashes
+	usage    *usageTally // Nil unless storage usage is measured.
 
-	candidates      fileQueue                 // Unreferenced files that are old enough to be orphans.
-	recent          fileQueue                 // Unreferenced files that are too young, for Measure. May be incomplete.
-	archived        map[tablepath.Hash]bool   // Candidates in an archive storage class.
-	largestMetadata int64                     // Estimated uncompressed size of the largest metadata file.
-	perRoot         []int                     // Number of listed objects per root.
-	referencedLoose []uint64                  // tablepath.LooseHash of each referenced file, sorted.
-	aliases         map[uint64]struct{}       // Those of referencedLoose that an unreferenced object also matches.
+	candidates fileQueue // Unreferenced files that are old enough to be orphans.
+	// recent holds the unreferenced files that are too young to be orphans, for the report of Orphans.Measure. It is
+	// incomplete if they exceed half of memoryLimit.
+	recent fileQueue
+	// archived marks the candidates that are in an archive storage class, and so cannot be copied to the trash.
+	archived        map[tablepath.Hash]bool
+	largestMetadata int64 // Estimated uncompressed size of the largest metadata file.
+	perRoot         []int // Number of listed objects per root.
+	// referencedLoose has the tablepath.LooseHash of each referenced file, sorted. That hash also matches other
+	// spellings of the file's path.
+	referencedLoose []uint64
+	// aliases has the hashes in referencedLoose that also match a listed object whose exact path is not referenced.
+	// Such an object may be a live file under another spelling.
+	aliases         map[uint64]struct{}
 	metadata        map[string][]store.Object // Unreferenced metadata files, by directory.
 	otherFormats    map[string]string         // Format name, by location of a table that is not an Iceberg table.
 	versionHintDirs []string                  // Directories that have a version hint.

@@ -48,23 +48,27 @@ type OrphanOptions struct {
 	// MaxRatio stops the step if a listed directory has at least 100 orphans, and they exceed this fraction of its
 	// files. Zero means no limit if the files go to the trash, and otherwise 0.5.
 	MaxRatio float64
-	// RiskInFlight allows an OlderThan below MinOrphanAge, which can delete the files of uncommitted writes.
+	// RiskInFlight allows an OlderThan below MinOrphanAge, which can delete the files of uncommitted writes. Without
+	// it, such an age fails with ErrSkipped.
 	RiskInFlight bool
-	// StreamMaxAge is how long the uncommitted files of a streaming writer are kept. Zero means the default, and a
-	// negative value disables that protection.
+	// StreamMaxAge is how long the files are kept that a stopped streaming writer has not committed yet, but may commit
+	// when it is restored. Zero means streams.DefaultMaxAge, and a negative value disables that protection.
 	StreamMaxAge time.Duration
-	// AcceptLostRefs names branches and tags that were lost in a race with an expiration, and whose files may be
-	// deleted.
+	// AcceptLostRefs names lost branches and tags that the operator gives up, so that their files may be deleted. A ref
+	// is lost if it was created during an expiration, and was dropped along with its snapshot. The step stops if it
+	// finds a lost ref that is not listed here.
 	AcceptLostRefs []string
-	// DroppedTables are the UUIDs of tables that the operator has declared as dropped, so that their files may be
-	// deleted.
+	// DroppedTables are the UUIDs of tables that have left files in this table's directories, and that the operator has
+	// declared as dropped. Their files count as orphans, instead of being kept as another table's.
 	DroppedTables []string
-	// TrashDroppedTables also removes the files of earlier tables in this location that the catalog no longer has.
+	// TrashDroppedTables also removes the files of earlier tables in this location, if a complete search of the catalog
+	// does not find those tables. Without it, their files are kept unless DroppedTables lists them.
 	TrashDroppedTables bool
 	// EmptyTrash makes the step purge the whole trash, and ignore the grace periods that unfinished expirations have
-	// recorded.
+	// recorded. Without it, only the files whose grace period has ended are purged.
 	EmptyTrash bool
-	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
+	// IncludeOtherFiles also deletes unreferenced files that Iceberg does not write, such as a stream's checkpoints.
+	// Without it, such files are kept and counted in the report.
 	IncludeOtherFiles bool
 	// DryRun reports the orphans without deleting them.
 	DryRun bool
@@ -103,18 +107,27 @@ type Orphans struct {
 	rep     *result.Orphans
 	notes   []string
 
-	usage       *usageTally             // nil unless Measure was called
-	refs        *references             // the files that the table references, as of the latest Recheck
-	history     refHistory              // past metadata files, for the check for lost refs
+	// usage adds up how the table's storage is used. It is nil unless Measure was called.
+	usage *usageTally
+	refs  *references // the files that the table references, as of the latest Recheck
+	// history caches the branches and tags of the table's earlier metadata files. They reveal a ref that a concurrent
+	// expiration has dropped, whose files must not be deleted.
+	history     refHistory
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
 
-	orphans   *fileQueue          // the files to delete that are not yet in batch or unstaged
-	batch     []result.OrphanFile // the next files to delete; already in the trash if it is used
-	batchSize int                 // how many of them one request deletes
-	planned   int                 // the number of files in the whole plan
+	// orphans queues the files to delete. They leave the queue for batch or, on their way to the trash, for unstaged.
+	orphans *fileQueue
+	// batch holds the next files to delete. If the trash is used, they have already been copied to it.
+	batch []result.OrphanFile
+	// batchSize is the most files that one request deletes. It is halved after a canceled request.
+	batchSize int
+	// planned is the number of orphans to delete in total, including those that are already deleted.
+	planned int
 
-	trash    *trash.Trash
-	archived int                 // orphans that cannot be copied to the trash until they are retrieved
+	trash *trash.Trash
+	// archived counts the orphans that are kept because they are in an archive storage class, from which they cannot be
+	// copied to the trash.
+	archived int
 	spared   []result.OrphanFile // files that are kept after all, because a commit since Find references them
 	unstaged []result.OrphanFile // orphans that were taken from the queue, but not copied to the trash
 

@@ -113,9 +113,12 @@ func (o *Orphans) checkAbsent(ctx context.Context, absent map[tablepath.Hash]boo
 
 // lostFiles summarizes the files that some snapshots need, but that a listing or a lookup did not find.
 type lostFiles struct {
-	count    int    // excludes the files that were found to exist after all
-	example  string // a file that is definitely missing, or ""
-	unlisted string // a file that exists after all, or ""
+	// count is the number of needed files that were not found. It excludes those that a further lookup did find.
+	count   int
+	example string // a file that is definitely missing, or ""
+	// unlisted is the path of a file that the listing lacked but a lookup has found, or "". It shows that the listing
+	// is unreliable.
+	unlisted string
 }
 
 // findLost finds out which of the files in absent the snapshots need. absent has the path hashes of live files that a

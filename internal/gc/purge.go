@@ -69,12 +69,15 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 // trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table, and
 // the other tables that write to its location. It does not read their manifests until a file is about to be purged.
 type trashUsers struct {
-	owner  *ownership.Checker
-	hold   records.Record // exists if a run has seen the table registered under a second name
+	owner *ownership.Checker
+	// hold is a record in the table's location that exists if a run has seen the table registered under a second name.
+	// While it exists, the trash is purged only after a search of the catalog that leaves no doubt.
+	hold   records.Record
 	dryRun bool
 	memory int64
 
-	own    *references // of the trash's own table; nil until load has succeeded
+	// own has the files that the trash's own table references. It is nil until load has succeeded.
+	own    *references
 	guests *guestFiles
 }
 

@@ -25,9 +25,12 @@ type reachability struct {
 	expiredSnapshots, retainedSnapshots history.Set
 	expiredManifests, retainedManifests []iceberg.ManifestFile
 
-	listSizes  fileSizes          // of the manifest lists of the expired snapshots
-	referenced map[string]bool    // canonical paths of the retained manifests and other metadata
-	content    *contentCandidates // of all expiredManifests; nil if they need several passes
+	// listSizes has the sizes of the expired snapshots' manifest lists, by path.
+	listSizes  fileSizes
+	referenced map[string]bool // canonical paths of the retained manifests and other metadata
+	// content caches the data and delete files of all expiredManifests. It is nil before they are read, and if they do
+	// not fit in memory at once.
+	content *contentCandidates
 }
 
 // readManifestLists reads the manifest lists of the expired and the retained snapshots. It returns the manifests of the
@@ -86,10 +89,11 @@ func (r *reachability) unreachableContent(ctx context.Context, storage *store.FS
 // contentCandidates holds the data and delete files that are live in expired manifests, in about 80 bytes each. Each
 // file counts as unreachable until a retained manifest turns out to reference it.
 type contentCandidates struct {
-	mu           sync.Mutex
-	files        fileQueue
-	unreachable  map[uint64]bool // by candidateKey; false once a retained manifest references the file
-	retainedRead int             // number of retained manifests that markRetained has read
+	mu    sync.Mutex
+	files fileQueue
+	// unreachable is true for each file, by candidateKey, that no retained manifest has referenced so far.
+	unreachable  map[uint64]bool
+	retainedRead int // number of retained manifests that markRetained has read
 }
 
 // candidateKey returns an 8-byte hash of a file's location, for large sets of files. Equivalent spellings, such as

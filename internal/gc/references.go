@@ -27,20 +27,28 @@ import (
 type references struct {
 	roots []tablepath.Path // Directories that orphan removal lists. Empty for other uses.
 
-	mu             sync.Mutex
-	files          map[tablepath.Hash]reference
-	stores         []string                  // The distinct object stores of the files, such as s3://bucket.
-	visited        map[tablepath.Hash]bool   // Metadata files, manifest lists and manifests that were already read.
-	perRoot        map[tablepath.Path]int    // Number of files under each of roots.
-	outside        map[string]string         // Common directory of the files outside the roots, by object store.
-	outsideSamples map[tablepath.Hash]string // One live file per directory outside the roots.
-	added          map[uint64]struct{}       // If non-nil, collects the tablepath.LooseHash of each new file.
+	mu      sync.Mutex
+	files   map[tablepath.Hash]reference
+	stores  []string                // The distinct object stores of the files, such as s3://bucket.
+	visited map[tablepath.Hash]bool // Metadata files, manifest lists and manifests that were already read.
+	perRoot map[tablepath.Path]int  // Number of files under each of roots.
+	// outside has, for each object store, the deepest directory that contains all referenced files outside the listed
+	// directories. The report names it as not searched.
+	outside map[string]string
+	// outsideSamples has the path of one live file per directory outside the listed directories, by the hash of that
+	// directory. Orphan removal looks them up, as a spot check for missing files.
+	outsideSamples map[tablepath.Hash]string
+	// added collects the tablepath.LooseHash of each file that becomes referenced after the listing, so that a recheck
+	// can spare it under any spelling of its path. It is nil until the first recheck.
+	added map[uint64]struct{}
 }
 
 // reference describes one file that a table references. It has what is needed to compare the file with a listing, but
 // not the path, which would take too much memory.
 type reference struct {
-	looseHash uint64 // Also matches other spellings of the path; see tablepath.LooseHash.
+	// looseHash is the tablepath.LooseHash of the file's path. It also matches the path with other URL escapes, with
+	// extra slashes, or in another object store.
+	looseHash uint64
 	store     uint16 // Index into references.stores.
 	live      bool   // The file must exist: it is a manifest list, manifest, data file or delete file.
 	underRoot bool   // The file is under a listed root.

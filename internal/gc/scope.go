@@ -72,8 +72,9 @@ func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.T
 // table's directories. It is zero if there are no such files.
 type OutsideAdvice struct {
 	Text string
-	// NeedsOperator is true if the table itself writes to the location of the files, so that they pile up until the
-	// operator acts. It is false for imported files, which belong to someone else and may stay.
+	// NeedsOperator is true if the expired files that were kept are in a location to which the table itself writes.
+	// Such files pile up until the operator permits deleting there. It is false for imported files, which belong to
+	// someone else and may stay.
 	NeedsOperator bool
 }
 

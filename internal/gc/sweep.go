@@ -75,20 +75,29 @@ type sweep struct {
 	gracePeriod time.Duration
 	expired     []table.Snapshot // the snapshots whose files are to be deleted
 	statistics  []string         // statistics files of the expired snapshots
-	recorded    []string         // dead files that earlier sweeps had to keep; see pendingDelete.Outside
-	current     *table.Table     // the table as loaded after the commit
-	retained    []table.Snapshot // snapshots of current
-	scan        *reachability    // the manifests of the expired and the retained snapshots
+	// recorded has the paths of expired files that earlier runs had to keep, because they were outside the directories
+	// in which compactor may delete (pendingDelete.Outside).
+	recorded []string
+	current  *table.Table     // the table as loaded after the commit
+	retained []table.Snapshot // snapshots of current
+	scan     *reachability    // the manifests of the expired and the retained snapshots
 
-	atBoundary protectedFiles // files of snapshots that were retained, but have expired since
+	// atBoundary has the files of snapshots that the expiration retained, but that another expiration has removed
+	// since. They are kept, because that expiration may have meant to keep them.
+	atBoundary protectedFiles
 	unresolved []string       // metadata files that another catalog may use
 	protected  protectedFiles // files that one of the unresolved metadata files references
 	guests     *guestFiles    // files of other tables that write to the table's location
 
-	isResumed         bool     // an earlier run may have deleted some of the files
-	lookups           int      // how many more files measure may look up
-	hasKeptUnresolved bool     // a dead file was kept because it is in protected
-	outside           []string // dead files where compactor may not delete; limited by maxOutsideFiles
+	isResumed bool // an earlier run may have deleted some of the files
+	// lookups is how many more files may be looked up in storage to learn their size and whether they still exist.
+	lookups int
+	// hasKeptUnresolved is true once a file was kept because a metadata file that another catalog may use references
+	// it.
+	hasKeptUnresolved bool
+	// outside has the paths of expired files that were kept because they are outside the directories in which compactor
+	// may delete. It stops growing once it exceeds maxOutsideFiles.
+	outside []string
 }
 
 // stage is a kind of file that is deleted after an expiration. The constants are in the order of deletion: a file is
@@ -97,7 +106,7 @@ type stage int
 
 const (
 	stageContent   stage = iota // the data and delete files of one group of expired manifests
-	stageManifests              // those manifests themselves
+	stageManifests              // the manifests of that group
 	stageStatistics
 	stageManifestLists
 )

@@ -37,9 +37,13 @@ const agedDeletesNote = "old files are rewritten with fewer deleted rows: 10% af
 // the files whose exact age could change the plan; see [Plan.Undated]. Until the caller supplies that age, the lower
 // bound counts.
 type fileAges struct {
-	now      time.Time
-	addedBy  func(*snapshot.Entry) (latest time.Time, isExact bool) // see snapshot.AddedBy
-	modified map[string]time.Time                                   // see Request.Modified
+	now time.Time
+	// addedBy returns the latest time at which a file can have been added to the table, or the zero time if the
+	// metadata does not tell. isExact is true if the snapshot that added the file is still retained.
+	addedBy func(*snapshot.Entry) (latest time.Time, isExact bool)
+	// modified has, by path, the modification times that the caller has looked up in the object store. A zero time
+	// means that the store could not tell.
+	modified map[string]time.Time
 
 	undated      map[*snapshot.Entry]bool // files whose exact age is unknown and could justify a rewrite
 	highestRatio float64                  // the highest ratio of deleted rows in files that are too young for a rewrite

@@ -30,9 +30,12 @@ type backlog struct {
 	// lastDelete has the time at which each partition received its newest delete file, by Entry.Scope.
 	lastDelete map[string]time.Time
 
-	// These are the highest ratios of deleted rows that were compared with a threshold. They explain an empty plan.
-	highestRatio      float64 // compared with Options.DeleteRatioThreshold
-	highestQuietRatio float64 // compared with quietDeleteRatio
+	// highestRatio is the highest ratio of deleted rows that was compared with Options.DeleteRatioThreshold. The
+	// explanation of an empty plan uses it to show how close a rewrite was.
+	highestRatio float64
+	// highestQuietRatio is the highest ratio of deleted rows that was compared with quietDeleteRatio, the lower
+	// threshold for quiet partitions. It also serves to explain an empty plan.
+	highestQuietRatio float64
 }
 
 // reachesRatio reports whether deleted/rows reaches Options.DeleteRatioThreshold. It also updates b.highestRatio.

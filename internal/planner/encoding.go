@@ -17,11 +17,16 @@ import (
 // groupRecord is the first record of a Group that is encoded for another process. An entryRecord for each delete file
 // follows, and then a fileRecord for each data file. Records refer to a delete file by its index.
 type groupRecord struct {
-	ID                 string
-	Partition          []byte // JSON would alter a string that is not UTF-8
-	Deletes, Files     int    // the numbers of entryRecords and fileRecords that follow
-	KeepsSpec, Settles bool   `json:",omitempty"`
-	ObservedColumn     int    `json:",omitempty"`
+	ID string
+	// Partition is the display name of the group's partition. It is bytes because JSON would alter a string that is not
+	// UTF-8.
+	Partition      []byte
+	Deletes, Files int // the numbers of entryRecords and fileRecords that follow
+	// KeepsSpec means that the outputs stay in the previous partition spec of the inputs. Settles means that the group
+	// is the final merge of a quiet partition.
+	KeepsSpec, Settles bool `json:",omitempty"`
+	// ObservedColumn is the field ID of the column of the observed order that the group follows, or 0 if there is none.
+	ObservedColumn int `json:",omitempty"`
 	// Equality holds lists of equality delete files, by index and oldest first. The equality deletes of each data file
 	// are a suffix of one list. Repeating them for every file would take quadratic space, and snapshot.EqualitySet
 	// relies on the shared lists.
@@ -40,15 +45,18 @@ type entryRecord struct {
 	Spec                 int
 	Rows, Size, Sequence int64
 
-	Partition      map[int]valueRecord `json:",omitempty"`
-	SplitOffsets   []int64             `json:",omitempty"`
-	EqualityIDs    []int               `json:",omitempty"`
-	SortOrder      *int                `json:",omitempty"`
-	FirstRowID     *int64              `json:",omitempty"`
-	Referenced     *string             `json:",omitempty"`
-	Offset, Length *int64              `json:",omitempty"`
-	NaNs           map[int]int64       `json:",omitzero"`
-	ExtraMetrics   bool                `json:",omitempty"`
+	Partition    map[int]valueRecord `json:",omitempty"`
+	SplitOffsets []int64             `json:",omitempty"`
+	EqualityIDs  []int               `json:",omitempty"`
+	SortOrder    *int                `json:",omitempty"`
+	FirstRowID   *int64              `json:",omitempty"`
+	// Referenced is the path of the only data file that a delete file applies to, if the entry names one.
+	Referenced *string `json:",omitempty"`
+	// Offset and Length locate a deletion vector in its Puffin file.
+	Offset, Length *int64        `json:",omitempty"`
+	NaNs           map[int]int64 `json:",omitzero"`
+	// ExtraMetrics reports whether the file has metrics for more columns than the default limit allows.
+	ExtraMetrics bool `json:",omitempty"`
 }
 
 // fileRecord is the encoded form of one data file of a group: its manifest entry, its deletes, and the reasons why it
@@ -252,8 +260,8 @@ type groupDecoder struct {
 	equality [][]*snapshot.Entry
 	marks    map[string]mark
 
-	// Consecutive entries with equal partition values or NaN counts share one map. Separate maps would take most of
-	// their memory.
+	// previous is the entry that was decoded last, and partition has its decoded partition values. Consecutive entries
+	// with equal partition values or NaN counts share one map, because separate maps would take most of their memory.
 	previous  entryRecord
 	partition map[int]any
 }

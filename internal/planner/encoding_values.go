@@ -20,6 +20,7 @@ type valueRecord struct {
 	Bits  int64  `json:",omitempty"` // a Boolean, a number, or the low half of a decimal
 	High  int64  `json:",omitempty"` // the high half of a decimal
 	Scale int    `json:",omitempty"`
+	// Bytes holds a string, binary, fixed or UUID value.
 	Bytes []byte `json:",omitempty"`
 }
 

@@ -37,10 +37,16 @@ type evaluator struct {
 
 	highestRatio float64 // the highest ratio of deleted rows in any file that was evaluated
 
-	// These are computed on first use.
-	backlog   *backlog
-	lastWrite map[string]int64         // in Unix milliseconds, by Entry.Scope
-	disjoint  map[*snapshot.Entry]bool // see markDisjoint
+	// The remaining fields are computed on first use.
+
+	// backlog has the files to rewrite because of deletes that they share, or because of the lower thresholds for quiet
+	// partitions and old files.
+	backlog *backlog
+	// lastWrite has the time of the last write to each partition, in Unix milliseconds, by Entry.Scope.
+	lastWrite map[string]int64
+	// disjoint is true for a file whose range of sort keys overlaps that of no other medium or full-size file that
+	// writers have added to its partition. Such a file seems sorted already, so it is not rewritten just to sort it.
+	disjoint map[*snapshot.Entry]bool
 }
 
 // evaluate returns a data file with the deletes that apply to it, and a mark that records any reasons to rewrite it. It

@@ -19,7 +19,7 @@ import (
 
 // Group is a set of whole files that are rewritten together.
 type Group struct {
-	// ID is unique in its plan and kept by Refresh.
+	// ID names the group, such as "group-0001". It is unique in its plan, and Refresh keeps it.
 	ID string
 	// SpecID is the partition spec of the inputs. Outputs use the table's current spec, with two exceptions in which
 	// they keep this spec. Either the current spec would split their partitions (see Options.RewriteAll), or an upsert
@@ -50,7 +50,9 @@ type Group struct {
 	// Sorting is the order of the rows in the outputs.
 	Sorting sortorder.Sorting
 
-	key       string   // partition key; empty with oldSpec
+	// key is the snapshot.Entry.PartitionKey of the inputs. It is empty if oldSpec is set, because such a group can
+	// span partitions.
+	key       string
 	oldSpec   bool     // the rows move from a previous spec to the current spec
 	keepsSpec bool     // the rows stay in a previous spec
 	settles   bool     // the partition is quiet and gets its final merge, for which two files are enough
@@ -67,12 +69,20 @@ type Group struct {
 // mark records what the planner has found out about one data file: its reasons to be rewritten, if any, and the size of
 // its live rows.
 type mark struct {
-	liveBytes                    int64 // estimated size of the rows that are not deleted
-	small, large, tooManyDeletes bool  // below MinFileSize; to be split; has reached a threshold for deletes
-	agedDeletes                  bool  // tooManyDeletes is true only because of the file's age
-	overlaps                     bool  // selected because it overlaps too many files
-	lacksLayout                  bool  // may lack the declared order, or the layout that coldfront.sort-key requires
-	longRowGroups                bool  // known to lack ColdFront's layout, which justifies a rewrite of this file alone
+	liveBytes int64 // estimated size of the rows that are not deleted
+	// small means that the file is below Options.MinFileSize, and large that it exceeds Options.MaxFileSize and should
+	// be split. tooManyDeletes means that its deletes have reached a threshold for a rewrite.
+	small, large, tooManyDeletes bool
+	// agedDeletes means that tooManyDeletes is set only because old files have a lower threshold.
+	agedDeletes bool
+	// overlaps means that the file was selected because its range of sort keys overlaps too many other files.
+	overlaps bool
+	// lacksLayout means that the file may lack the declared order, or the layout that coldfront.sort-key requires. Its
+	// rewrite then need not lower the scan cost, even with Options.RequireGain.
+	lacksLayout bool
+	// longRowGroups means that the table has coldfront.sort-key, and that the file's row groups have more rows on
+	// average than the table allows. That justifies a rewrite even of this file alone.
+	longRowGroups bool
 
 	span rowsort.Range // the file's range of sort keys, kept here because Entry.Ranges may be empty after Refresh
 }

@@ -24,7 +24,9 @@ type Merges struct {
 	// TooLarge lists the merges that Options.EagerDeletes requests, but that do not fit in memory.
 	TooLarge []Skip
 
-	memory, reserved int64 // see Options
+	// memory is the limit in bytes for the merges, or 0 for no limit. reserved is the part of it that the caller needs
+	// for itself.
+	memory, reserved int64
 }
 
 // NewMerges plans the merging of position delete files in p's snapshot. Delete files that apply to the same data files
@@ -150,7 +152,9 @@ func RefreshMerges(tbl *table.Table, head *Plan, merges []*PartitionDeletes) []*
 // mergeSelector decides which position delete files of a plan's snapshot are merged with each other, for NewMerges and
 // RefreshMerges.
 type mergeSelector struct {
-	eager     bool // see Options.EagerDeletes
+	// eager is Options.EagerDeletes. With it, as few as two delete files are merged. Without it, a partition waits
+	// until it has Options.MinInputFiles files to merge, and from format version 3 nothing is merged.
+	eager     bool
 	tbl       *table.Table
 	plan      *Plan
 	specs     manifest.Specs

@@ -55,7 +55,7 @@ const DefaultMaxGroupBytes = 100 << 30
 // DefaultMinInputFiles is the default of Options.MinInputFiles.
 const DefaultMinInputFiles = 5
 
-// Defaults of Options.
+// The defaults of Options.DeleteRatioThreshold, and of MinFileSize and MaxFileSize as percentages of the target size.
 const (
 	defaultDeleteRatioThreshold = 0.3
 	minFileSizePercent          = 75
@@ -78,7 +78,8 @@ type Options struct {
 	MinInputFiles int
 	// RequireGain rewrites files for their size only if that lowers their scan cost ([ReadCost.Scan]) by about a tenth.
 	// Oversized files are then not split, because that never lowers the cost. Small files that may lack the declared
-	// order are rewritten regardless of the gain.
+	// order are rewritten regardless of the gain. Without RequireGain, the scan cost is no condition for such a
+	// rewrite.
 	RequireGain bool `json:",omitempty"`
 	// DeleteFileThreshold makes a data file a candidate if at least this many delete files apply to it. If it is 0,
 	// only equality delete files that are not converted have a limit: one per 4 MiB of the data that they apply to, but
@@ -90,7 +91,8 @@ type Options struct {
 	// lower ratios apply to position deletes in quiet partitions and in old files.
 	DeleteRatioThreshold float64
 	// ConvertDeletes declares that the caller converts equality deletes to position deletes; see [NewConversion].
-	// Equality deletes then cause no rewrite of a data file, unless they reach DeleteFileThreshold.
+	// Equality deletes then cause no rewrite of a data file, unless they reach DeleteFileThreshold. Without it, they
+	// stay until they reach a threshold for deletes, and their data files are then rewritten.
 	ConvertDeletes bool `json:",omitempty"`
 	// EagerDeletes processes delete files now, instead of waiting until enough have accumulated. With ConvertDeletes,
 	// equality deletes are converted at once. As few as two position delete files are merged, even if they reference
@@ -104,22 +106,25 @@ type Options struct {
 	// least twice the number of sort columns. 0 disables the rule.
 	MaxOverlap int
 	// MaxOverlapBytes limits the input size of a group that merges overlapping files, if it is larger than
-	// MaxGroupBytes. Such files need large groups, because the outputs of separate groups would overlap again.
+	// MaxGroupBytes. Otherwise, as with 0, it has no effect. Such files need large groups, because the outputs of
+	// separate groups would overlap again.
 	MaxOverlapBytes int64
 	// MaxSortBytes limits the input size of a sorted or clustered group, if it is larger than MaxGroupBytes and
-	// MaxOverlapBytes. Groups grow to this size only as far as Memory allows.
+	// MaxOverlapBytes. Otherwise, as with 0, those limits apply. Groups grow to this size only as far as Memory allows.
 	MaxSortBytes int64
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op. It is the only option that
 	// moves files into a finer partition spec, such as hour(ts) after day(ts), because that multiplies the files.
 	RewriteAll bool
-	// Where restricts the plan to files that may match a condition; see [filter.Parse] for the syntax.
+	// Where restricts the plan to files that may match a SQL condition; see [filter.Parse] for the syntax. If it is
+	// empty, all files are considered.
 	Where string
 	// Now is the reference time for Where, MinPartitionIdle and the ages of files. The default is the current time.
 	Now time.Time
-	// MinPartitionIdle skips partitions written to within this duration, unless they have at least
-	// ActivePartitionThreshold small files. Snapshot timestamps decide, and compactions do not count
-	// as writes. 0 disables either rule.
-	MinPartitionIdle         time.Duration
+	// MinPartitionIdle skips the partitions that were written to within this duration. Snapshot timestamps decide, and
+	// compactions do not count as writes. With 0, no partition is skipped for a recent write.
+	MinPartitionIdle time.Duration
+	// ActivePartitionThreshold is the number of small files from which a partition is compacted even if it was written
+	// to within MinPartitionIdle. With 0, such a partition is always skipped.
 	ActivePartitionThreshold int
 	// StreamMaxAge is how long an upsert job counts as running after its last commit. While a job runs with a previous
 	// partition spec, the files of that spec stay in it, because the job's equality deletes would miss them in another
@@ -127,7 +132,8 @@ type Options struct {
 	StreamMaxAge time.Duration `json:",omitempty"`
 	// MaxFiles limits the total number of input data files in all groups. 0 sets no limit.
 	MaxFiles int
-	// JobOrder is the execution order of groups. The default is OrderSmallFiles.
+	// JobOrder is the execution order of groups, one of the Order constants. The default is OrderSmallFiles, which
+	// starts with the groups that have the most small files.
 	JobOrder string
 	// Strategy determines the order of the output rows. The default is sortorder.StrategyAuto.
 	Strategy string

@@ -57,8 +57,9 @@ type Plan struct {
 	// Request has the options and the sort order that the plan was made with.
 	Request Request
 
-	specID int        // the table's current partition spec when the plan was made
-	files  *evaluator // nil if Snapshot is nil
+	specID int // the table's current partition spec when the plan was made
+	// files decides whether a data file of Snapshot should and can be rewritten. It is nil if Snapshot is nil.
+	files *evaluator
 }
 
 // New decides what to rewrite in s, the current snapshot of tbl, which is nil if there is none. New reads nothing.

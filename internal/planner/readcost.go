@@ -29,8 +29,9 @@ const (
 // ReadCost holds the counts from which the scan cost of a set of files is estimated, usually those of a partition. All
 // counts come from manifests. The zero value is an empty set.
 type ReadCost struct {
-	Files       int64 // data and delete files
-	Bytes, Rows int64 // of the data files, including deleted rows
+	Files int64 // data and delete files
+	// Bytes and Rows are the total size and row count of the data files, including deleted rows.
+	Bytes, Rows int64
 	DeletedRows int64 // rows that position delete files and deletion vectors remove
 	Positions   int64 // the DeletedRows in position delete files, as opposed to deletion vectors
 	Keys        int64 // records of equality delete files

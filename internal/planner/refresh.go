@@ -11,6 +11,7 @@ import (
 	"compactor/internal/iceberg/sortorder"
 )
 
+// reasonChanged is the Plan.Reason of a plan that has lost all its groups to concurrent commits.
 const reasonChanged = "other writers have changed the planned files"
 
 // Refresh returns a plan with the groups of p, brought up to date with s, a later snapshot of the table. r is the

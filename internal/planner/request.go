@@ -22,16 +22,20 @@ type Request struct {
 	// Sorting is the order of the outputs.
 	Sorting sortorder.Sorting
 	// Observed has the field ID of the column of each partition's observed order, by Entry.Scope. The ID is 0 if the
-	// partition was examined and shows no order. Observed applies only if Sorting has no keys; see Plan.Unobserved.
+	// partition was examined and shows no order. A partition that was not examined has no element; Plan.Unobserved
+	// lists those that the caller should examine. Observed applies only if Sorting has no keys.
 	Observed map[string]int
-	// Modified has the modification times of some data files in the object store, by path; see Plan.Undated. A zero
-	// time means that the store could not tell. The map is not modified once it is set.
+	// Modified has, by path, the modification times in the object store of the data files whose age the metadata does
+	// not tell. Old files are rewritten with fewer deleted rows, and Plan.Undated lists the files for which that
+	// matters. A zero time means that the store could not tell. The map is not modified once it is set.
 	Modified map[string]time.Time
 	// Where is the parsed Options.Where, or nil if that is empty or invalid.
 	Where iceberg.BooleanExpression
 	// SkipReason explains why no file of the table can be rewritten, or is empty.
-	SkipReason  string
-	sortKeySkip bool // SkipReason is about coldfront.sort-key
+	SkipReason string
+	// sortKeySkip reports whether SkipReason is set because the order that coldfront.sort-key requires cannot be
+	// honored.
+	sortKeySkip bool
 	// EarlierGroups is the number of groups in earlier batches, if a large table is planned in parts. Group IDs
 	// continue after it, so that they are unique.
 	EarlierGroups int

@@ -156,7 +156,9 @@ func SplitByTier[T any](items []T, size func(T) int64) (merge, leave []T) {
 // is quiet.
 type TierEstimate struct {
 	files, bytes int64
-	sizes        []int64 // nil once there are neglectedFiles files
+	// sizes has the size of each small file so far. It becomes nil at neglectedFiles files, from which all are assumed
+	// to be merged.
+	sizes []int64
 }
 
 // Add adds a small file of the given size in bytes.

@@ -25,7 +25,8 @@ type Budget struct {
 	ParallelGroups int              // concurrent file groups per table
 	Now            func() time.Time // the clock, which tests replace
 
-	TempDir    string         // empty means os.TempDir()
+	// TempDir is the directory for data that does not fit in memory. Empty means os.TempDir().
+	TempDir    string
 	TempSize   int64          // caps the free space that is assumed for TempDir, in bytes
 	TempSpace  *rowsort.Space // temporary space that the sorts of the run share; set by Runner.NewRun
 	MaxDeletes int            // files that the run may delete, across all tables
@@ -34,8 +35,10 @@ type Budget struct {
 	RequestsPerSecond int
 	BytesPerSecond    int64
 
+	// MaxDuration is how long after its start the run may start further tables. Zero means no limit.
 	MaxDuration time.Duration
-	Deadline    time.Time // no table starts after it; zero without MaxDuration
+	// Deadline is the time after which no table starts: the run's start plus MaxDuration. It is zero without a limit.
+	Deadline time.Time
 }
 
 // start fills in the defaults and the deadline.

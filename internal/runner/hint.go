@@ -68,29 +68,42 @@ type Recurrence struct {
 // hint is the content of a table's _compactor/hint.json. Its unexported fields track the use of that record during one
 // run.
 type hint struct {
-	WrittenAt time.Time           `json:"written_at"`       // by the writer's clock
-	Steps     map[string]stepHint `json:"steps"`            // by step name
-	Attempt   attempt             `json:"attempt,omitzero"` // determines the table's place in the schedule
-	Waits     map[string]waitHint `json:"waits,omitempty"`  // postponed work, by step name
+	// WrittenAt is when the hint was written, by the clock of the machine that wrote it. Comparing it with the file's
+	// modification time reveals a clock that was ahead.
+	WrittenAt time.Time `json:"written_at"`
+	// Steps has an entry, by step name, for each step whose latest run has left no work.
+	Steps map[string]stepHint `json:"steps"`
+	// Attempt records which run last worked on the table, and how that work ended. It determines the table's place in
+	// the order of the next run.
+	Attempt attempt             `json:"attempt,omitzero"`
+	Waits   map[string]waitHint `json:"waits,omitempty"` // postponed work, by step name
 
 	// isLoaded is true once a read was attempted, isStored if the record is known to exist, and isDirty if there are
 	// changes to write.
 	isLoaded, isStored, isDirty bool
 	tracksAttempts              bool // Attempt is kept up to date, because the run has several tables
-	hasBegun                    bool // beginAttempt has already recorded this attempt
+	// hasBegun is true once this run has recorded in Attempt that it has started on the table.
+	hasBegun bool
 }
 
 // stepHint is the hint's entry for one step. It exists only if the latest run of the step has left no work, and lets
 // later runs decide whether they can skip the step.
 type stepHint struct {
-	Settings string    `json:"settings"` // digest of the settings that the step ran with; see Target.settingsDigest
-	Since    time.Time `json:"since"`    // when the step last examined the whole table; maxHintAge counts from here
-	RanAt    time.Time `json:"ran_at"`   // when the step last ran, even if it did not read the manifests in Cold
+	// Settings is a hash of the settings that the step ran with (Target.settingsDigest). The entry applies only while
+	// that hash stays the same.
+	Settings string    `json:"settings"`
+	Since    time.Time `json:"since"`  // when the step last examined the whole table; maxHintAge counts from here
+	RanAt    time.Time `json:"ran_at"` // when the step last ran, even if it did not read the manifests in Cold
 
-	Version string       `json:"version,omitempty"` // the table's versionDigest, if the step found nothing to do
-	Result  storedResult `json:"result"`            // reported again by the runs that skip the step
+	// Version is a hash of the table's state (versionDigest), by which a later run recognizes an unchanged table. It is
+	// empty unless the step found nothing to do.
+	Version string `json:"version,omitempty"`
+	// Result is the part of the step's last result that the runs that skip the step report again.
+	Result storedResult `json:"result"`
 
-	Cold *snapshot.Cold `json:"cold,omitempty"` // manifests that later runs need not read; see ColdFinder
+	// Cold lists the manifests in which the step has left no work, so that later scheduled runs need not read them. It
+	// may be nil.
+	Cold *snapshot.Cold `json:"cold,omitempty"`
 }
 
 // digest returns a short hash, in hexadecimal, of the JSON encoding of values.

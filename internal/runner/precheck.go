@@ -18,11 +18,14 @@ import (
 // and mostly waits for the network, so prechecks run concurrently regardless of --parallel. They divide
 // the memory evenly. Half of a precheck's part is for the table metadata and half for the manifests.
 const (
+	// maxConcurrentPrechecks is the most tables that are checked concurrently for whether they are idle.
 	maxConcurrentPrechecks = parallel.Requests / 2
-	minPrecheckMemory      = 32 << 20
+	// minPrecheckMemory is the memory in bytes that each concurrent precheck should have. Fewer tables are checked at a
+	// time if the budget is too small for that.
+	minPrecheckMemory = 32 << 20
 
-	manifestExpansion     = 4       // memory per byte of a manifest
-	precheckBytesPerEntry = 1 << 10 // memory per manifest entry
+	manifestExpansion     = 4       // estimated bytes of memory per byte of a manifest file
+	precheckBytesPerEntry = 1 << 10 // estimated bytes of memory per manifest entry
 )
 
 // PrecheckBudget returns how many of the given number of tables to precheck concurrently, and the memory of each

@@ -40,7 +40,7 @@ type Runner struct {
 	DryRun   bool
 	Log      zerolog.Logger
 	Progress *progress.Sink // may be nil
-	// ConfigFlag is the value of --config, if any, for suggested commands.
+	// ConfigFlag is the value of --config, or empty. It is added to a command that an error suggests to the operator.
 	ConfigFlag string
 	// QuietWarnings is true if Log omits warnings only because of --quiet. If the run expires snapshots, the warnings
 	// about patterns that match no table are then logged anyway.
@@ -58,11 +58,15 @@ type Runner struct {
 	// NewRun sets the remaining fields.
 	RunID   string
 	Started time.Time
-	Index   *ownership.Index // receives the tables that are listed and loaded
-	Deletes *gc.Budget       // how many files the run may still delete; nil means no limit
-	causes  *sync.Map        // set of the causes of failures so far; see recordCause
+	// Index records the tables that the run lists and loads, for the searches for other users of a table's files.
+	Index   *ownership.Index
+	Deletes *gc.Budget // how many files the run may still delete; nil means no limit
+	// causes is the set of causes for which steps have failed so far. Only the first failure with each cause is logged.
+	causes *sync.Map
 
-	readOnly claim.ReadOnlyTables // tables that ColdFront has adopted read-only; see FindReadOnlyTables
+	// readOnly holds the tables that ColdFront has adopted read-only. Other systems write them without the claim, so
+	// the run treats them as disabled. FindReadOnlyTables sets it.
+	readOnly claim.ReadOnlyTables
 }
 
 // NewRun returns a copy of r for one run, with a run ID, a start time, the defaults of its budget, and a deadline if
@@ -245,8 +249,12 @@ func ranExpiration(t result.Table) bool {
 // tableRun is the state of one table in a run.
 type tableRun struct {
 	ident table.Identifier
-	last  attempt // the latest work of an earlier run, from the hint; zero if precheckTables read none
-	idle  bool    // precheckTables found no work, and has completed the report
+	// last tells which earlier run last worked on the table, and how that work ended, for the order of the tables. It
+	// comes from the hint, and is zero if none was read.
+	last attempt
+	// idle is true if a dry run before the work (precheckTables) has found that no step has work. report is then
+	// complete, and the table is not scheduled.
+	idle bool
 
 	report result.Table
 	errs   []error // one for each step that ran, then any error of the table itself

@@ -58,7 +58,8 @@ type Selection struct {
 
 // ListFailure is a namespace that could not be listed.
 type ListFailure struct {
-	Name string // a glob that matches its tables
+	// Name is a glob that matches the tables of the namespace that could not be listed, such as "sales.*".
+	Name string
 	Err  error
 }
 

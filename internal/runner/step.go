@@ -29,7 +29,8 @@ type Operation interface {
 
 // Traits are the fixed properties of a step that determine how the runner treats it.
 type Traits struct {
-	Name string // of the step, and of its section in the policy
+	// Name is the name of the step, and of its section in the policy, such as "expire".
+	Name string
 	// Recovers is true for a step that recovers a table, such as repair or restore. It runs even on a disabled table,
 	// because operators need it while the table's maintenance is turned off.
 	Recovers bool
@@ -37,7 +38,9 @@ type Traits struct {
 	FollowsBranch bool
 	// Distributed is true if other processes take part in the step. The step then runs even on a table that looks idle.
 	Distributed bool
-	Precheck    Precheck // what the step's dry run reads
+	// Precheck says what the step's dry run reads, and therefore how much memory it needs when the runner checks
+	// whether a table is idle.
+	Precheck Precheck
 }
 
 // Reclaimer is an Operation that can estimate how many bytes it would free. The report shows the estimate if the step

@@ -22,8 +22,9 @@ import (
 
 // Target is the table that a step works on, with the settings that apply to it.
 type Target struct {
-	Table  *table.Table // loaded without a claim
-	Name   string       // quoted as on the command line
+	Table *table.Table // loaded without a claim
+	// Name is the table's name, quoted as on the command line.
+	Name   string
 	Policy config.Policy
 
 	Runner *Runner
@@ -40,9 +41,11 @@ type Target struct {
 	Task    *progress.Task // may be nil
 
 	loadedAt time.Time // when Table was loaded
-	explicit bool      // the command names the step; see Job.Explicit
-	named    bool      // the command names the table, rather than a glob or --all
-	hint     *hint     // shared by the table's steps; nil outside of Runner.Run
+	// explicit is true if the caller has asked for this step in particular, as "compactor expire" does. It is false in
+	// a scheduled run.
+	explicit bool
+	named    bool  // the command names the table, rather than a glob or --all
+	hint     *hint // shared by the table's steps; nil outside of Runner.Run
 
 	othersWait bool          // another table is queued, and cannot start until a running table ends
 	reserve    time.Duration // how much of the run's time the step must leave to later steps and tables
@@ -179,8 +182,9 @@ func (t Target) OnBranch(name string) (Target, error) {
 
 // branchError is the error of OnBranch for a name that is not a branch of the table. It wraps ErrUsage.
 type branchError struct {
-	message    string
-	limitation outcome.Limitation // empty if the name is a tag
+	message string
+	// limitation is outcome.LimitationNoBranch if the branch does not exist. It is empty if the name belongs to a tag.
+	limitation outcome.Limitation
 }
 
 func (e *branchError) Error() string { return e.message }

@@ -46,7 +46,8 @@ type WorkFinder interface {
 
 // wait describes why a step's due work is postponed, and how long that may last before the step fails.
 type wait struct {
-	reason        string        // for the report, including what ends the wait
+	// reason tells the operator, in the report, why the work is postponed and what would let it proceed.
+	reason        string
 	overdueAdvice string        // added to the reason once the wait has lasted too long
 	endsByItself  bool          // false if only the operator can end the wait
 	limit         time.Duration // how long the work may be due before the step fails
@@ -80,6 +81,7 @@ func waitOf(limitation outcome.Limitation, reason string, err error) (_ wait, ok
 // waitHint is the hint's entry for a step whose work is postponed. Since is when a run first postponed the work. The
 // entry is removed when a run finds that the wait is over.
 type waitHint struct {
+	// Since is when a run first postponed the step's work.
 	Since time.Time `json:"since"`
 }
 

@@ -54,15 +54,21 @@ type bakeryLock struct {
 // peerView is what the local node knows about one other node with respect to a writer's ticket. It is a row of
 // bakery.waiting.
 type peerView struct {
-	node           int
-	name           string
-	acked          bool              // the peer has consented to the claim
-	heartbeat      string            // opaque; it changes while replication with the peer works
-	poke           *int64            // number of the latest request to which the peer has responded, or nil
+	node  int
+	name  string
+	acked bool // the peer has consented to the claim
+	// heartbeat is an opaque value that keeps changing while replication with the peer works.
+	heartbeat string
+	// poke is the number of the latest liveness request to which the peer has responded, or nil.
+	poke           *int64
 	peerHeartbeats map[string]string // the heartbeats that the peer reported for other nodes, by node number
-	blockingTicket *int64            // the peer's own claim on the table that goes first, or nil
-	blockingHolder *string           // the name of that claim's writer, or nil
-	blockingFor    time.Duration     // how long that writer has held the claim or waited for it
+	// blockingTicket is the ticket of a claim on the same table that a writer on the peer has, and that goes before
+	// this writer's claim. It is nil if there is none.
+	blockingTicket *int64
+	// blockingHolder is the name of the writer that has blockingTicket, or nil.
+	blockingHolder *string
+	// blockingFor is how long the writer that has blockingTicket has held the claim or waited for it.
+	blockingFor time.Duration
 }
 
 func newBakeryLock(b *bakeryClaimer, conn *pgx.Conn, key Key, opts waitOptions) *bakeryLock {

@@ -31,7 +31,10 @@ type reportKey struct{ reporter, subject int }
 // while replication with the node works, has stayed the same. The interval runs from the arrival of the first response
 // with that value to the send time of the latest request that returned it. It therefore never overstates the silence.
 type heartbeatObservation struct {
-	heartbeat    string
+	// heartbeat is the latest value of the node's heartbeat, which keeps changing while replication with the node
+	// works.
+	heartbeat string
+	// since and until bound the time during which the heartbeat is known to have had that value.
 	since, until time.Time
 }
 

@@ -50,15 +50,19 @@ func (v validatingClaimer) Status(ctx context.Context, key Key) (Status, error) 
 
 // AcquireOptions configures one call to Acquire.
 type AcquireOptions struct {
-	// Timeout is how long to wait for the claim. Zero waits until the context is done.
+	// Timeout is how long Acquire waits for the claim before it returns a *HeldError. Zero waits until the context is
+	// done.
 	Timeout time.Duration
 	// OnWait, if set, receives progress about once a second. It may be called from another
 	// goroutine, but never concurrently or after Acquire has returned. It must not block.
 	OnWait func(Waiting)
 	// KeepRecent keeps [Claim.IsRecent] true through a long wait or hold, for as long as a ColdFront mesh grants claims
-	// promptly. To test that, the Claimer claims and releases an unused name about once a second, over a second
-	// connection, from the start of the wait until Release, or until the context passed to Acquire is canceled. Each
-	// test writes rows to every node. KeepRecent has no effect on a single node or in other modes.
+	// promptly. Without it, the claim is no longer recent once the wait or the hold has exceeded Timing.AckAge.
+	// KeepRecent has no effect on a single node or in other modes.
+	//
+	// To test the mesh, the Claimer claims and releases an unused name about once a second, over a second connection.
+	// It does so from the start of the wait until Release, or until the context passed to Acquire is canceled. Each
+	// test writes rows to every node.
 	KeepRecent bool
 }
 

@@ -39,10 +39,13 @@ func (s *claimSet) untrack(c *Claim) {
 // grant describes the locks that a mode has just acquired for a table. claimSet.adopt confirms that they are still
 // held, and turns the grant into a Claim.
 type grant struct {
-	key       Key
-	mode      Mode
-	reference string            // see Claim.Reference
-	ticket    string            // see Claim.Ticket
+	key  Key
+	mode Mode
+	// reference is the string that is locked: Key.String, or ColdFront's name for the table.
+	reference string
+	// ticket identifies the grant: a ticket number, or else the PID of the PostgreSQL backend that holds the lock. It
+	// is empty in the file and none modes.
+	ticket    string
 	started   time.Time         // when Acquire was called
 	lease     lease             // checks and releases the locks
 	contended []contentionCheck // looks for waiting writers; one for each lock

@@ -39,11 +39,14 @@ const (
 // The clock sees only grants, not acks. In a network partition, and for seconds after a node's restart, ColdFront
 // grants a claim without the acks of the peers that it cannot reach. The clock cannot detect that.
 type ackClock struct {
-	now    func() time.Time
-	maxAge time.Duration // Timing.AckAge
+	now func() time.Time
+	// maxAge is how long the claim stays recent after ackedAt. It comes from Timing.AckAge.
+	maxAge time.Duration
 
-	mu      sync.Mutex
-	ackedAt time.Time // when the claim was requested, or when the last timely grant arrived
+	mu sync.Mutex
+	// ackedAt is when the claim was requested. Each grant of the claim or of a test claim advances it to the time of
+	// that grant, provided that the grant arrives within maxAge.
+	ackedAt time.Time
 
 	cancel context.CancelFunc // stops the pings; nil if they were never started
 	pinger sync.WaitGroup

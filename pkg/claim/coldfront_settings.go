@@ -30,13 +30,15 @@ type ColdFrontSettings struct {
 type ColdFrontStore struct {
 	// Type is s3 or azure.
 	Type string
-	// Vended is true if the catalog supplies the credentials.
+	// Vended is true if the catalog supplies the object store's credentials, so that none need to be configured here.
 	Vended bool
-	// Endpoint is a host and port, or empty for AWS.
+	// Endpoint, Region and URLStyle address an S3 store. Endpoint is a host and port, or empty for AWS. URLStyle says
+	// where the bucket goes in a URL: "path", "vhost", or empty if it is not set.
 	Endpoint, Region, URLStyle string
 	UseSSL                     bool
 	KeyID                      string
-	// Secret and ConnectionString are credentials, which must not be logged.
+	// Secret is the S3 secret key that belongs to KeyID, and ConnectionString is the Azure connection string. Both are
+	// credentials, which must not be logged.
 	Secret, ConnectionString string
 }
 

@@ -13,14 +13,21 @@ import (
 // Mode selects the locking mechanism. All writers of a table must use the same mode.
 type Mode string
 
-// The modes are described in the package documentation. Open resolves ModeAuto to another mode.
+// Values of Config.Mode. The package documentation has the details.
 const (
+	// ModeColdFront shares the table lock of ColdFront, a PostgreSQL extension that writes Iceberg tables.
 	ModeColdFront Mode = "coldfront"
-	ModeBakery    Mode = "bakery"
-	ModeAdvisory  Mode = "advisory"
-	ModeFile      Mode = "file"
-	ModeNone      Mode = "none"
-	ModeAuto      Mode = "auto"
+	// ModeBakery orders the writers by ticket across a mesh of PostgreSQL nodes that have the bakery schema.
+	ModeBakery Mode = "bakery"
+	// ModeAdvisory takes a session-level advisory lock on one PostgreSQL server.
+	ModeAdvisory Mode = "advisory"
+	// ModeFile locks a local file with flock(2), and so excludes only the writers on the same machine.
+	ModeFile Mode = "file"
+	// ModeNone takes no lock. Only the catalog's compare-and-swap protects the table.
+	ModeNone Mode = "none"
+	// ModeAuto makes Open select ModeColdFront or ModeBakery, whichever is installed in the database, and ModeAdvisory
+	// on plain PostgreSQL.
+	ModeAuto Mode = "auto"
 )
 
 // Values of Config.Pooler.
@@ -35,7 +42,8 @@ const (
 
 // Config configures a Claimer. Fields are optional unless stated otherwise.
 type Config struct {
-	// Mode is required. It never defaults to ModeNone.
+	// Mode selects the locking mechanism, which must be the same for all writers of a table. It is required: an empty
+	// Mode is an error, and does not mean ModeNone.
 	Mode Mode
 	// DSN is a PostgreSQL connection string, as a URL or key=value pairs, including any TLS options.
 	// It is required in the coldfront, bakery, advisory and auto modes.
@@ -50,7 +58,8 @@ type Config struct {
 	Holder string
 	// Logger receives warnings and state changes. The zero value logs nothing.
 	Logger zerolog.Logger
-	// DeadPeer is the policy for unresponsive nodes in bakery mode. The default is DeadPeerQuorum.
+	// DeadPeer decides whether a writer in bakery mode waits for a node that does not respond, or continues without it.
+	// The default, DeadPeerQuorum, continues after a window if a majority of the nodes cannot reach that node.
 	DeadPeer DeadPeer
 	// Window is the window that the mesh is expected to have in bakery mode; Open fails if the mesh stores a different
 	// value. Zero accepts any value. The window is how long a node must be silent before the other nodes may continue
@@ -65,32 +74,45 @@ type Config struct {
 
 // Timing holds a claim's timeouts and intervals. The defaults suit production use.
 type Timing struct {
-	// Lease is how long the server keeps the claim of an idle client; default 30s. It must be at
-	// least twice Probe. Bakery mode raises it to at least half of the window.
+	// Lease is how long PostgreSQL keeps the claim of a holder that sends no query, such as a paused process. The
+	// server then ends the session, which frees the table. The default is 30s. Lease must be at least twice Probe.
+	// Bakery mode raises it to at least half of the window.
 	Lease time.Duration
 	// Probe is the interval between the checks that renew a held claim; default 5s. Bakery mode ignores it, and uses a
 	// twentieth of the window, at most 500ms.
 	Probe time.Duration
-	// ConnectionCheck is how often the server checks that a waiter is still connected; default 5s.
+	// ConnectionCheck is how often PostgreSQL checks that a waiting writer is still connected, so that a killed writer
+	// leaves the queue; default 5s.
 	ConnectionCheck time.Duration
 	// Connect bounds an attempt to connect to one address, including TLS and login; default 10s.
 	Connect time.Duration
-	// Verify bounds Claim.Verify; default 10s. Bakery mode raises it to at least half a window.
+	// Verify is how long Claim.Verify waits for the confirmation that the claim is still held. After that time, the
+	// claim counts as lost. The default is 10s. Bakery mode raises it to at least half a window.
 	Verify time.Duration
-	// Release bounds Claim.Release and the cleanup of a canceled wait; default 10s.
+	// Release is how long Claim.Release waits for PostgreSQL to confirm the release, before it closes the connection
+	// and returns an error. It also limits the cleanup after a canceled wait for a claim. The default is 10s.
 	Release time.Duration
 	// Grace is how long the holder has to stop its work after the claim is lost and its context is canceled; default 0.
 	// Other writers stay blocked during that time, unless the server has already ended the claim, for example because
 	// the session was terminated. The maximum is half of Lease, or half of the window in bakery mode.
 	Grace time.Duration
-	// Monitor is how often a waiter looks up the current holder; default 1s.
+	// Monitor is how often a writer that waits for a claim looks up the current holder, and reports it to
+	// AcquireOptions.OnWait; default 1s.
 	Monitor time.Duration
-	// AckAge is how long a grant on a ColdFront mesh counts as recent, and also the longest wait after which it still
-	// does; default 5s. It should be at most half of coldfront.peer_alive_window_ms, the silence after which ColdFront
-	// continues without a node. That leaves the other half for a commit. See Claim.IsRecent.
+	// AckAge limits how old a claim on a ColdFront mesh may be for a commit, as Claim.IsRecent reports it. Other modes
+	// ignore it. The default is 5s. The limit applies twice:
+	//
+	//   - The claim is recent for AckAge after it is granted.
+	//   - The claim is never recent if Acquire waited longer than AckAge for the grant. This node may have stalled
+	//     during that wait, and the other nodes may have granted the table to another writer since.
+	//
+	// AcquireOptions.KeepRecent allows longer waits and holds. AckAge should be at most half of
+	// coldfront.peer_alive_window_ms, the silence after which ColdFront continues without a node. That leaves the other
+	// half for a commit.
 	AckAge time.Duration
-	// FileCAS is the time that Verify allows for a commit (a compare-and-swap) in the file and none modes, whose claims
-	// do not expire; default 60s.
+	// FileCAS sets the deadline that Claim.Verify returns in the file and none modes: the time of the call plus
+	// FileCAS. The caller should finish or abandon its commit (a compare-and-swap) by then. This package does not
+	// enforce the deadline, and the claims of these modes stay held after it. The default is 60s.
 	FileCAS time.Duration
 }
 

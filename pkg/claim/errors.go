@@ -35,7 +35,8 @@ var (
 // HeldError reports that the claim was not granted in time. It matches ErrHeld.
 type HeldError struct {
 	Key Key
-	// Reference is the string that is locked, if that is not Key.String.
+	// Reference is ColdFront's name for the table in coldfront mode, where that name is locked instead of Key.String.
+	// It is empty in the other modes.
 	Reference string
 	// Holder describes the holder for display, such as by its name and server process. It is empty if unknown.
 	Holder string

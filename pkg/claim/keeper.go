@@ -65,7 +65,7 @@ type keeper struct {
 	lease    lease
 	requests chan request  // calls of Verify and Release, for the loop to serve
 	finished chan struct{} // closed when the loop has exited
-	// stop interrupts the loop.
+	// stop interrupts the goroutine that maintains the claim (keeper.loop), and cancels a query that it has started.
 	stop context.CancelFunc
 
 	// The loop owns the remaining fields.
@@ -83,7 +83,8 @@ type keeper struct {
 
 // request is a call of Claim.Verify or Claim.Release that is passed to the goroutine that maintains the claim.
 type request struct {
-	release bool       // false for Verify
+	// release is true for a call of Claim.Release, and false for a call of Claim.Verify.
+	release bool
 	reply   chan reply // buffered, so that the keeper never waits for a caller that has given up
 }
 

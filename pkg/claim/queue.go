@@ -31,7 +31,8 @@ type pgWait struct {
 // waitState describes a writer's wait for a claim: who holds the claim, and whether the writer's session is queued.
 type waitState struct {
 	Waiting
-	// queued is true once the waiting session appears in the queue. Earlier states are not passed to OnWait.
+	// queued is true once the waiting session appears in PostgreSQL's queue for the lock. Until then, the wait is not
+	// reported to AcquireOptions.OnWait.
 	queued bool
 	// missing is true if the waiting session is neither in the queue nor the holder, so the server may have lost it.
 	// Only the advisory and bakery modes set it, because they can safely restart a wait.

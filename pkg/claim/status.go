@@ -20,7 +20,8 @@ import (
 type Status struct {
 	Key  Key
 	Mode Mode
-	// Reference is the string that is locked.
+	// Reference is the string that is locked for the table: Key.String, or in coldfront mode ColdFront's name for the
+	// table, such as "ice"."sales"."orders".
 	Reference string
 	// Holder is the current holder, or nil if the table is not claimed.
 	Holder *Contender
@@ -57,7 +58,7 @@ type Contender struct {
 // MissingAck names a node of the bakery whose acknowledgment of a claim has not arrived, and says why.
 type MissingAck struct {
 	Node string `json:"node"`
-	// Reason is the human-readable reason.
+	// Reason explains, for people to read, why the node has not acknowledged the claim.
 	Reason string `json:"reason"`
 }
 

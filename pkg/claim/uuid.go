@@ -30,10 +30,15 @@ var errSecondLockBusy = errors.New("the second lock of the claim is held")
 type lockOrder struct {
 	waitOptions
 
-	table    Key           // as passed to Acquire
-	first    Key           // the lock to queue for
-	second   *Key          // nil if the table has no UUID
-	patience time.Duration // how long to wait for second; zero takes it only if it is free
+	// table is the table's key as it was passed to Acquire.
+	table Key
+	// first is the lock that the writer queues for: the key of either the table's name or its UUID.
+	first Key
+	// second is the other of the table's two locks, which the writer takes once it has the first. It is nil if the
+	// table has no UUID.
+	second *Key
+	// patience is how long the writer waits for the second lock. Zero takes that lock only if it is free.
+	patience time.Duration
 }
 
 // acquireLocks acquires a claim that consists of two locks, on the table's name and on its UUID. It calls attempt, the

@@ -14,10 +14,17 @@ import (
 // CatalogConfig tells [OpenCatalog] where an Iceberg catalog is, and how to authenticate to it and to its object
 // stores.
 type CatalogConfig struct {
-	Type      string // "rest", "sql" (SQLite or PostgreSQL), "glue" or "hive"; empty infers it from URI
-	Name      string // name of a SQL catalog; empty means the only one in the database
-	URI       string // REST base URL, SQLite file path, SQLAlchemy or JDBC URI, Hive thrift:// URIs, or optional Glue endpoint
-	Warehouse string // REST warehouse, warehouse location of a SQL or Glue catalog, or Glue catalog ID
+	// Type is the kind of catalog: "rest", "sql" (SQLite or PostgreSQL), "glue" or "hive". If it is empty, it is
+	// inferred from URI.
+	Type string
+	// Name selects one of the catalogs in the database of a SQL catalog. It may be empty if there is only one.
+	Name string
+	// URI is the catalog's address: the base URL of a REST catalog, the path of a SQLite file, a SQLAlchemy or JDBC
+	// URI, or the thrift:// URIs of a Hive metastore. For Glue, it is optional and overrides the endpoint.
+	URI string
+	// Warehouse is the warehouse to request from a REST catalog, or the warehouse location of a SQL or Glue catalog.
+	// For Glue, it may instead be the catalog ID.
+	Warehouse string
 
 	// Authentication for REST catalogs.
 	Token           string // bearer token

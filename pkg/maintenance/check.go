@@ -24,14 +24,22 @@ import (
 // CheckOptions configures [Maintainer.Check]. The zero value checks the metadata of every branch and tag, and that
 // their files exist.
 type CheckOptions struct {
-	Ref          string  // check only this branch or tag
-	AllSnapshots bool    // check every snapshot, not only the heads; cannot be combined with Ref
-	ReadData     float64 // the fraction of the data and delete files to read, chosen at random; 1 reads all
+	// Ref, if not empty, restricts the check to this branch or tag. By default, every branch and tag is checked.
+	Ref string
+	// AllSnapshots checks every snapshot of the table. Without it, the check covers the snapshots that branches and
+	// tags point to. It cannot be combined with Ref.
+	AllSnapshots bool
+	// ReadData is the fraction of the data and delete files, from 0 to 1, whose contents are read to find corrupt pages
+	// and wrong record counts or metrics. The files are chosen at random. With the default of 0, the check covers the
+	// metadata and that the files exist.
+	ReadData float64
 }
 
 // CheckReport is the result of [Maintainer.Check].
 type CheckReport struct {
-	Tables []CheckResult // includes the tables whose check failed, but not those that Check skipped
+	// Tables has one result per selected table, including the tables that could not be checked. It omits a table that
+	// Check skipped, because the table was dropped or has a limitation such as encryption.
+	Tables []CheckResult
 
 	raw *report.Checks
 }
@@ -40,9 +48,10 @@ type CheckReport struct {
 type CheckResult struct {
 	Table string // namespace.table
 	// Status is "intact", "broken", or "incomplete" if some files could not be checked. It is empty if Err is set.
-	Status   string
-	Findings []Finding // errors first
-	Err      error     // why the table could not be checked
+	Status string
+	// Findings lists the table's problems, with the errors before the warnings.
+	Findings []Finding
+	Err      error // why the table could not be checked
 }
 
 // Finding is one problem of a table.

@@ -26,7 +26,8 @@ type CompactOptions struct {
 	// Branch is the branch to compact. The default is main.
 	Branch string `key:"defaults.branch"`
 	// Where restricts compaction to the files that may contain rows that match a SQL condition, such as "day >=
-	// '2025-01-01'". The other rows of those files are kept too.
+	// '2025-01-01'". It selects files and drops no rows: the rows of those files that do not match are rewritten too.
+	// By default, all files are considered.
 	Where string `key:"defaults.compact.where"`
 	// TargetFileSize is the desired output size in bytes. The default is write.target-file-size-bytes, or 512 MiB.
 	TargetFileSize int64 `key:"defaults.compact.target_file_size"`
@@ -36,35 +37,44 @@ type CompactOptions struct {
 	// MaxFileSize is the size in bytes above which a data file is a candidate for splitting. The default is 180% of the
 	// target file size.
 	MaxFileSize int64 `key:"defaults.compact.max_file_size"`
-	// MinInputFiles is the number of candidate files from which a file group is rewritten, however few bytes they have
-	// in total. The default is 5.
+	// MinInputFiles is how many candidate files, such as small files, make a file group worth rewriting even if they
+	// have few bytes in total. The default is 5.
 	MinInputFiles int `key:"defaults.compact.min_input_files"`
-	// DeleteRatioThreshold is the fraction of deleted rows from which a data file is a candidate for rewriting. The
+	// DeleteRatioThreshold makes a data file a candidate for rewriting once this fraction of its rows is deleted. The
 	// default is 0.3. Old files, and partitions that no longer receive deletes, are rewritten at lower fractions. A
 	// value above 0.3 turns those lower thresholds off.
 	DeleteRatioThreshold float64 `key:"defaults.compact.delete_ratio_threshold"`
 	// MinPartitionIdle skips partitions that were written to within this duration. The default is disabled.
 	MinPartitionIdle time.Duration `key:"defaults.compact.min_partition_idle"`
-	// MaxFiles limits the number of data files that the compaction reads as input. The remaining files are deferred;
-	// see [CompactResult.FilesLeft]. The default is no limit.
+	// MaxFiles limits the number of data files that the compaction reads as input. The remaining files are deferred to
+	// the next call, and counted in [CompactResult.FilesLeft]. The default is no limit.
 	MaxFiles int `key:"defaults.compact.max_files_to_rewrite"`
 	// MaxGroupBytes limits the input size of a file group. The default is 100 GiB. Unless Config.MaxHold is [Zero],
 	// groups are usually much smaller, to keep rounds short.
 	MaxGroupBytes int64 `key:"defaults.compact.max_file_group_size"`
-	// RewriteAll makes every data file a candidate, whatever its size, so each call rewrites the files again. It is the
-	// only option that moves files into a finer partition spec, such as hour(ts) after day(ts).
+	// RewriteAll makes every data file a candidate, whatever its size, so each call rewrites the files again. Without
+	// it, only files that need it are rewritten, for example because they are small or have many deletes. RewriteAll is
+	// the only option that moves files into a finer partition spec, such as hour(ts) after day(ts).
 	RewriteAll bool
 	// RewriteDeletes controls the conversion of equality deletes to position deletes, or to deletion vectors in format
 	// v3. True converts them at once, and false never does. Nil follows the policy: by default they are converted, but
 	// a large table waits until it has enough of them.
 	RewriteDeletes *bool `key:"defaults.compact.rewrite_deletes"`
 
-	// Strategy decides how the rows of the new files are ordered. It is "binpack", "sort", "zorder" or "hilbert". The
-	// default, "auto", follows the table's sort order.
+	// Strategy decides how the rows of the new files are ordered:
+	//
+	//   - "binpack" merges files without sorting their rows.
+	//   - "sort" sorts by SortBy, or else by the table's sort order.
+	//   - "zorder" and "hilbert" cluster the rows by the columns of ClusterBy, along the curve of that name.
+	//   - "auto", the default, applies SortBy or ClusterBy if one is set. Otherwise it follows the table's sort order,
+	//     or else the order that the data already has.
 	Strategy string `key:"defaults.compact.strategy"`
-	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST".
+	// SortBy is the order in which to sort the rows of the new files, for example "day, id DESC NULLS LAST". By
+	// default, the table's sort order applies.
 	SortBy string `key:"defaults.compact.sort_order"`
-	// ClusterBy is a comma-separated list of columns to cluster by. It cannot be combined with SortBy.
+	// ClusterBy is a comma-separated list of columns by which to cluster the rows instead of sorting them, so that a
+	// filter on any of these columns reads less data. The rows follow a Hilbert curve, unless Strategy is "zorder". By
+	// default, rows are not clustered. ClusterBy cannot be combined with SortBy.
 	ClusterBy string `key:"defaults.compact.cluster_by"`
 
 	// ClaimScope decides when the claim is held. With "work", the default, it is held during the rewrite and the
@@ -72,8 +82,9 @@ type CompactOptions struct {
 	// writers do not wait for the rewrite. A file group that they change concurrently may then have to be rewritten
 	// again, or be skipped.
 	ClaimScope string `key:"defaults.compact.claim_scope"`
-	// Verify compares the values of all rows before each commit, in addition to their number. It also checks the
-	// bounds, counts, page indexes and Bloom filters of the outputs.
+	// Verify compares the values of all rows in the new files with those in the input files before each commit. It also
+	// checks the bounds, counts, page indexes and Bloom filters of the new files. Without it, only the numbers of rows
+	// are compared.
 	Verify bool
 
 	// The remaining fields distribute the file groups to other processes. The claim is then held only for the commit.
@@ -107,9 +118,13 @@ func (o CompactOptions) build() (runner.Operation, error) {
 type CompactResult struct {
 	Result
 
-	FilesIn, FilesOut  int   // data files that were replaced, and that replace them
-	BytesIn, BytesOut  int64 // total sizes of those input and output files
-	RowsIn, RowsOut    int64 // their rows; the difference is the deleted rows that were dropped
+	// FilesIn is the number of data files that were replaced, and FilesOut the number of new files that replace them.
+	FilesIn, FilesOut int
+	// BytesIn and BytesOut are the total sizes of the replaced data files and of the new data files.
+	BytesIn, BytesOut int64
+	// RowsIn and RowsOut are the numbers of rows in the replaced data files and in the new data files. The difference
+	// is the number of deleted rows that the compaction dropped.
+	RowsIn, RowsOut    int64
 	DeleteFilesRemoved int
 	FilesLeft          int      // data files that a limit has deferred to the next run
 	Problems           []string // why files were skipped or groups failed

@@ -30,8 +30,12 @@ type TaskResult = distributed.TaskResult
 // the table's metadata directory. A shard can safely be restarted. The groups of a shard that stops responding go to
 // the other shards.
 type Shard struct {
-	Run          string // ID of the compaction; the same for all shards, and never reused
-	Index, Count int    // zero-based index and number of shards; shard 0 plans and commits
+	// Run is an ID that the caller chooses for this compaction. All shards must use the same ID, and no later
+	// compaction may use it again.
+	Run string
+	// Index is the number of this shard, from 0 to Count-1, and Count is the number of shards. Shard 0 plans the work
+	// and commits it.
+	Index, Count int
 	// Wait is how long the other shards wait for shard 0 to start the next round. The default is one hour.
 	Wait time.Duration
 }
@@ -146,8 +150,11 @@ func (m *Maintainer) Work(ctx context.Context, tasks []Task, done func(TaskResul
 
 // PublishOptions configures [Maintainer.Publish].
 type PublishOptions struct {
-	Results []TaskResult // from Work, for the tasks of this table
-	Verify  bool         // compare the values of all rows before the commit; see CompactOptions.Verify
+	// Results are the results to commit: those that [Maintainer.Work] has produced for the tasks of this table.
+	Results []TaskResult
+	// Verify compares the values of all rows in the new files with those in the input files before the commit, as
+	// [CompactOptions.Verify] does. Without it, only the numbers of rows are compared.
+	Verify bool
 }
 
 func (o PublishOptions) build() (runner.Operation, error) { return publishOp(o), nil }

@@ -23,8 +23,8 @@ type ExpireOptions struct {
 	// the current snapshot at some time in this period. The default is history.expire.max-snapshot-age-ms, or 5 days.
 	// The value must be at least a second, or [Zero] for no minimum age.
 	OlderThan time.Duration `key:"defaults.expire.older_than"`
-	// Cutoff is an alternative to OlderThan that gives the start of the retained period as a time in the past. Unlike
-	// an age, that time stays fixed while the step waits for the claim.
+	// Cutoff, if not zero, is a time in the past back to which time travel must keep working. It replaces OlderThan,
+	// and cannot be combined with it. Unlike an age, the time stays fixed while the step waits for the claim.
 	Cutoff time.Time
 	// RetainLast is the number of snapshots to retain per branch regardless of age. The default is
 	// history.expire.min-snapshots-to-keep, or 1.
@@ -37,7 +37,8 @@ type ExpireOptions struct {
 	// restart are retained for this long after its last commit. The default is 30 days. [Zero] disables the protection.
 	StreamMaxAge time.Duration `key:"defaults.expire.stream_max_age"`
 
-	// KeepFiles removes snapshots from the metadata without deleting their files.
+	// KeepFiles removes the expired snapshots from the metadata, but deletes no files. The files that only those
+	// snapshots referenced become orphans. Without it, those files are moved to the trash or deleted.
 	KeepFiles bool `key:"defaults.expire.keep_files"`
 	// UseTrash decides whether the files of expired snapshots are moved to the table's trash, where they stay for the
 	// policy's orphans.grace_period, or are deleted at once:
@@ -46,10 +47,12 @@ type ExpireOptions struct {
 	//   - True requires the trash. The step fails if the table cannot have one.
 	//   - False always deletes the files at once.
 	UseTrash *bool `key:"defaults.expire.use_trash"`
-	// Locations are additional directories, as URIs or absolute paths, in which the files of expired snapshots may be
-	// deleted. Other files outside the table's own directories are kept.
+	// Locations are directories, as URIs or absolute paths, in which the files of expired snapshots may be deleted, in
+	// addition to the table's own directories and the policy's expire.locations. A file anywhere else is kept, although
+	// its snapshots expire.
 	Locations []string
-	// CleanExpiredMetadata also removes unused schemas and partition specs.
+	// CleanExpiredMetadata also removes from the table's metadata the schemas and partition specs that no remaining
+	// snapshot needs. Without it, all schemas and specs stay.
 	CleanExpiredMetadata bool `key:"defaults.expire.clean_expired_metadata"`
 }
 
@@ -85,8 +88,10 @@ type DeadFiles struct {
 	FoundBytes   int64
 	Removed      int // files that were deleted, or moved to the trash if TrashRun is set; 0 in a dry run
 	RemovedBytes int64
-	TrashRun     string // pass it as RestoreOptions.Run to put the removed files back
-	Purged       int    // files that earlier runs had moved to the trash, and that were now deleted for good
+	// TrashRun identifies this run's files in the trash. Pass it as RestoreOptions.Run to put them back. It is empty if
+	// no file was moved to the trash.
+	TrashRun string
+	Purged   int // files that earlier runs had moved to the trash, and that were now deleted for good
 }
 
 func newExpireResult(s result.Step) ExpireResult {

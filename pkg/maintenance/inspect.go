@@ -38,7 +38,7 @@ type InspectOptions struct {
 	// Where restricts the counts of data files to the files that may match a SQL condition.
 	Where string `key:"defaults.compact.where"`
 	// EstimateOrphans also counts orphan files and their bytes. That requires listing all files in each table's
-	// location.
+	// location. Without it, the report leaves orphans out, and does not tell whether orphan removal is due.
 	EstimateOrphans bool
 	// History also reads earlier snapshots, so that [InspectReport.WriteHTML] can chart how each table has developed.
 	History bool
@@ -56,14 +56,21 @@ type InspectReport struct {
 type Health struct {
 	Table string // namespace.table
 
+	// DataFiles is the number of live data files. SmallFiles is how many of them are below the minimum file size, which
+	// is 75% of the target file size by default.
 	DataFiles, SmallFiles int64
-	DeleteFiles           int64 // including deletion vectors
-	Manifests, Snapshots  int
-	DataBytes             int64
-	ReclaimableBytes      int64    // what expiration and, with EstimateOrphans, orphan removal would free
-	ScanCost              float64  // estimated work of a full scan, where 1 is the work after a rewrite; 0 if unknown
-	Due                   []string // the steps for which Run would find work, such as "compact"
-	Postponed             []string // the steps whose work is due but has to wait, for example for a publish
+	// DeleteFiles is the number of live position delete files, equality delete files and deletion vectors.
+	DeleteFiles          int64
+	Manifests, Snapshots int
+	DataBytes            int64
+	// ReclaimableBytes is how many bytes an expiration would free now, even if the policy disables that step. With
+	// InspectOptions.EstimateOrphans, it includes the bytes that orphan removal would free.
+	ReclaimableBytes int64
+	// ScanCost is the estimated work of a full scan, as a multiple of the work after a rewrite. For example, 2 means
+	// that a rewrite would halve the work. It is 0 if unknown.
+	ScanCost  float64
+	Due       []string // the steps for which Run would find work, such as "compact"
+	Postponed []string // the steps whose work is due but has to wait, for example for a publish
 }
 
 func newHealth(h inspect.Health) Health {

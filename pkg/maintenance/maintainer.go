@@ -56,7 +56,7 @@ type Config struct {
 	// throughout a round. With ColdFront's claim, a round that is still working yields without waiting for MaxHold.
 	MaxHold time.Duration `key:"claim.max_hold"`
 	// MaxRounds limits the number of rounds of one compaction, manifest rewrite or orphan removal on one table. The
-	// default is no limit.
+	// remaining work is left for the next call. The default is no limit.
 	MaxRounds int `key:"claim.max_rounds"`
 
 	// The remaining limits apply to each method call separately. Concurrent calls do not share them.
@@ -152,25 +152,34 @@ func (m *Maintainer) newRun(options ...any) (*runner.Runner, error) {
 // Tables selects the tables that a call works on: all tables that Names, Globs or All include, except those in Exclude.
 // At least one table must remain. A glob is matched against namespace.table, and its * also matches dots.
 type Tables struct {
-	Names   []table.Identifier // each has the levels of the namespace and then the name: {"sales", "orders"}
-	Globs   []string           // such as "sales.*"; a glob that matches no table is an error
-	All     bool               // every table in the catalog
-	Exclude []string           // names or globs of tables; for a namespace, write "sales.*"
+	// Names selects tables by name. Each identifier has the levels of the namespace and then the table's name, such as
+	// {"sales", "orders"}.
+	Names []table.Identifier
+	// Globs selects the tables whose namespace.table matches one of these patterns, such as "sales.*". A glob that
+	// matches no table is an error.
+	Globs []string
+	// All selects every table in the catalog.
+	All bool
+	// Exclude lists names or globs of tables to leave out, even if another field selects them. To exclude a namespace,
+	// write "sales.*".
+	Exclude []string
 }
 
 // RunOptions configures [Maintainer.Run], like the flags of "compactor run". A zero field leaves the choice to the
 // policy.
 type RunOptions struct {
-	// Expire enables snapshot expiration, which removes old snapshots and moves their files to the trash. It only
-	// changes the default, so a table's own policy can still disable the step.
+	// Expire enables snapshot expiration, which removes old snapshots and moves their files to the trash. Without it,
+	// the step runs only for the tables whose policy enables it. Expire only changes the default, so a table's own
+	// policy can still disable the step.
 	Expire bool `key:"defaults.expire.enabled"`
-	// Orphans enables orphan removal, which moves old files that no snapshot references to the trash. It only changes
-	// the default, so a table's own policy can still disable the step.
+	// Orphans enables orphan removal, which moves old files that no snapshot references to the trash. Without it, the
+	// step runs only for the tables whose policy enables it. Orphans only changes the default, so a table's own policy
+	// can still disable the step.
 	Orphans bool `key:"defaults.orphans.enabled"`
 	// Branch is the branch whose data files and manifests are rewritten. The default is main.
 	Branch string `key:"defaults.branch"`
-	// Verify makes compaction compare the values of all rows before each commit, in addition to their number. See
-	// [CompactOptions.Verify].
+	// Verify makes compaction compare the values of all rows in the new files with those in the input files before each
+	// commit, as [CompactOptions.Verify] does. Without it, only the numbers of rows are compared.
 	Verify bool
 }
 

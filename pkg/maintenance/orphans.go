@@ -24,18 +24,23 @@ type OrphanOptions struct {
 	// OlderThan is the age that an unreferenced file must have before it is removed, by the object store's clock. The
 	// default is 72 hours. [Zero] means any age. An age below [MinOrphanAge] requires RiskInFlight.
 	OlderThan time.Duration
-	// Cutoff is an alternative to OlderThan: only files from before this time are removed. It must be in the past.
+	// Cutoff, if not zero, removes only the orphans that were last modified before this time, which must be in the
+	// past. It replaces OlderThan, and cannot be combined with it. A time less than [MinOrphanAge] ago requires
+	// RiskInFlight.
 	Cutoff time.Time
-	// RiskInFlight allows an age below MinOrphanAge, which can delete the files of uncommitted writes.
+	// RiskInFlight permits an OlderThan or Cutoff that reaches files younger than [MinOrphanAge]. Such files may belong
+	// to a write that has not been committed yet, which would then break the table. Without RiskInFlight, the step
+	// removes no orphans with such an age, and fails with [ErrSkipped].
 	RiskInFlight bool
-	// MaxRatio is a safety limit between 0 and 1. If a larger fraction of the listed files look like orphans, the step
-	// stops instead of removing them. The default is no limit if orphans go to the trash, and 0.5 if they are deleted
-	// at once.
+	// MaxRatio is a safety limit between 0 and 1. If a searched directory has at least 100 orphans, and they exceed
+	// this fraction of its files, the step stops instead of removing them. The default is no limit if orphans go to the
+	// trash, and 0.5 if they are deleted at once.
 	MaxRatio float64 `key:"defaults.orphans.max_ratio"`
 	// GracePeriod is how long files stay in the trash, from which [Maintainer.Restore] puts them back. The default
 	// is 7 days. [Zero] deletes files at once.
 	GracePeriod time.Duration `key:"defaults.orphans.grace_period"`
-	// EmptyTrash also deletes the files of the trash whose grace period has not ended.
+	// EmptyTrash permanently deletes the files in the table's trash even if their grace period has not ended, so that
+	// they can no longer be restored. Without it, the step deletes only the files whose grace period has ended.
 	EmptyTrash bool
 
 	// Locations are directories to search for orphans, in addition to the table's own. They must contain only this
@@ -46,10 +51,12 @@ type OrphanOptions struct {
 	// stops if it finds a lost branch or tag that is not listed here.
 	AcceptLostRefs []string
 	// DroppedTables are the UUIDs of tables that were dropped without purging, and have left files in this table's
-	// directories. Those files may then be removed. Never list a table that another catalog still uses, because that
-	// destroys it.
+	// directories. The step treats the files of these tables as orphans. By default, it keeps the files of any other
+	// table that it finds there. Never list a table that another catalog still uses, because that destroys it.
 	DroppedTables []string
-	// IncludeOtherFiles also deletes files that Iceberg does not write, such as a stream's checkpoints.
+	// IncludeOtherFiles also removes unreferenced files that Iceberg does not write, such as a stream's checkpoints.
+	// Without it, the step removes only metadata files, and files with an extension such as .parquet or .avro in the
+	// table's data and metadata directories or in Locations.
 	IncludeOtherFiles bool
 }
 
@@ -82,9 +89,10 @@ func (o OrphanOptions) build() (runner.Operation, error) {
 type OrphanResult struct {
 	Result
 
-	Listed int       // the number of files in the searched directories, including live files
-	Files  DeadFiles // the orphans among them
-	Paths  []string  // the first 10,000 orphans; set only in a dry run
+	Listed int // the number of files in the searched directories, including live files
+	// Files counts the orphans that were found, and what the step did with them.
+	Files DeadFiles
+	Paths []string // the first 10,000 orphans; set only in a dry run
 }
 
 func newOrphanResult(s result.Step) OrphanResult {

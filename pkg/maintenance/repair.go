@@ -16,24 +16,56 @@ import (
 
 // RepairOptions configures [Maintainer.Repair]. The zero value permits no fix that changes query results.
 type RepairOptions struct {
-	Branch   string // the branch to repair; the default is main, regardless of the policy
-	ReadData bool   // read all files, to correct record counts and column metrics
+	// Branch is the branch to repair. The default is main, regardless of the policy.
+	Branch string
+	// ReadData makes Repair read the contents of the data and delete files, so that it can also find and correct wrong
+	// record counts and column metrics in the manifests. Without it, Repair does not look for those errors.
+	ReadData bool
 
-	DropMissingFiles       bool // remove missing data files, which loses their rows
-	DropMissingDeleteFiles bool // remove missing delete files, which brings deleted rows back
-	DropMissingManifests   bool // remove missing manifests, which loses the rows of their files
-	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
-	AcceptLostDeletes      bool // stop reporting lost deletes, once the caller has corrected the affected rows
-	// IgnoreVersions repairs the table as if missing or overwritten files could not be restored. The repair then gives
-	// up rows or commits, and accepts overwritten files, even if the originals are still available.
+	// DropMissingFiles lets Repair remove from the branch the data files that are missing from storage and cannot be
+	// restored. Their rows are lost. Without it, such files stay in the table, which remains broken.
+	DropMissingFiles bool
+	// DropMissingDeleteFiles lets Repair remove from the branch the delete files that are missing from storage and
+	// cannot be restored. The rows that they deleted then reappear. Without it, such files stay in the table, which
+	// remains broken.
+	DropMissingDeleteFiles bool
+	// DropMissingManifests lets Repair remove from the branch the manifests that are missing from storage and cannot be
+	// restored. The rows of all files that they listed are lost. Removing a delete manifest also requires
+	// DropMissingDeleteFiles. Without DropMissingManifests, such a manifest blocks the other fixes to the branch,
+	// unless ExpireBroken can undo the compaction that wrote it.
+	DropMissingManifests bool
+	// DropDuplicateFiles lets Repair fix a file that the branch's head lists several times, by keeping only one of its
+	// manifest entries, normally the oldest. Queries then no longer return the rows of such a data file repeatedly.
+	// Without it, Repair only reports the duplicates.
+	DropDuplicateFiles bool
+	// AcceptLostDeletes makes Repair record that the branch's lost deletes have been dealt with, so that they are no
+	// longer reported. A lost delete is a position delete that a writer committed against a data file that had already
+	// been replaced, for example by a compaction. The deleted rows may then live on in the new file.
+	//
+	// The option changes no rows, so correct the rows with a query engine first. Without it, a lost delete remains an
+	// error, which stops compaction and expiration of the table.
+	AcceptLostDeletes bool
+	// IgnoreVersions makes Repair ignore the copies from which missing, corrupt or overwritten files could be restored:
+	// the files in the trash, and the earlier versions of objects in a versioned S3 bucket.
+	//
+	// Without it, Repair restores the missing files that have an exact copy. While another copy might help, or if the
+	// search for copies has failed, Repair also makes no fix that gives something up. It then does not drop missing
+	// files, roll back, repoint, expire broken snapshots, or change a manifest entry to match a file that may have been
+	// overwritten.
+	//
+	// With it, Repair restores nothing, and makes those fixes although copies exist. A fix that has its own option
+	// still needs that option. For example, set both IgnoreVersions and DropMissingFiles to drop a missing data file
+	// that has a copy in the trash.
 	IgnoreVersions bool
-	// MaxMissingRatio is a safety limit between 0 and 1. If a larger fraction of the data files is missing, the repair
-	// stops instead of removing them from the table. The default is 0.1, or 0.5 if at most 10 files are missing.
+	// MaxMissingRatio is a safety limit for the Drop fields, between 0 and 1. If a larger fraction of the branch's data
+	// files is missing, Repair stops instead of dropping files, because a wrong storage endpoint is then a likely
+	// cause. The default is 0.1, or 0.5 if at most 10 files are missing.
 	MaxMissingRatio float64
 
-	// ExpireBroken gives up broken history. Older snapshots with missing or corrupt manifests stop Expire and Orphans.
-	// With this option, Repair expires those snapshots and their ancestors in a second commit, once the branch has no
-	// errors. It deletes no files.
+	// ExpireBroken lets Repair expire the older snapshots that have missing or corrupt manifests, together with their
+	// ancestors. Without it, those snapshots stay, and Expire and Orphans stop for as long as they exist. Repair first
+	// commits its fixes to the branch. Once the branch has no errors, it expires the snapshots in a second commit,
+	// which deletes no files.
 	//
 	// ExpireBroken also permits undoing a compaction whose output is missing: Repair puts the compaction's inputs back,
 	// and then expires the earlier snapshots.
@@ -48,9 +80,10 @@ type RepairOptions struct {
 	// RollbackTo, if not nil, moves the branch back to the snapshot with this ID, which must be an ancestor of the
 	// branch's head. Later commits are lost.
 	RollbackTo *int64
-	// RepointTo is the location of a metadata file that the table's catalog entry should point to. Storage must not
-	// contain a later metadata file that succeeds it. In a REST catalog, this works only for a table that fails to
-	// load: the table is dropped without purging, and registered again.
+	// RepointTo, if not empty, is the location of a metadata file. Repair makes that file the table's current metadata
+	// in the catalog, for example because the current file is lost. Commits that the file lacks are lost too. Storage
+	// must not contain a later metadata file that succeeds it. In a REST catalog, this works only for a table that
+	// fails to load: the table is dropped without purging, and registered again.
 	RepointTo string
 	// DiscardCommits lists metadata files, by location or name, that are in storage although the catalog does not know
 	// them. The caller declares them to be failed commits, and Repair moves them to the trash. Until then, such a file
@@ -73,9 +106,13 @@ type RepairResult struct {
 	Result
 
 	Fixed, Remaining []Finding // the problems that the repair fixed, and those that the table still has
-	RowsLost         int64     // rows of the missing files, including rows that were already deleted
-	DeletesLost      int64     // delete records that were dropped, so that their rows may reappear
-	CommitsLost      int       // commits that RollbackTo or RepointTo gave up
+	// RowsLost is the number of rows in the missing data files that the repair gave up. It includes rows that had
+	// already been deleted.
+	RowsLost int64
+	// DeletesLost is the number of delete records in the missing delete files that the repair dropped. The rows that
+	// they deleted may reappear.
+	DeletesLost int64
+	CommitsLost int // commits that RollbackTo or RepointTo gave up
 }
 
 func newRepairResult(s result.Step) RepairResult {

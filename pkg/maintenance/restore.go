@@ -14,8 +14,12 @@ import (
 
 // RestoreOptions configures [Maintainer.Restore]. The zero value only lists the trash.
 type RestoreOptions struct {
-	Run     string // restore the files that this run moved to the trash; see TrashRun.Run
-	AllRuns bool   // restore the files of every run
+	// Run, if not empty, restores the files that one run has moved to the trash. Take the value from [TrashRun.Run] or
+	// [DeadFiles.TrashRun]. If neither Run nor AllRuns is set, Restore only lists the trash.
+	Run string
+	// AllRuns restores all files in the trash, whichever run has moved them there. It cannot be combined with Run. If
+	// neither is set, Restore only lists the trash.
+	AllRuns bool
 	// Locations are additional directories to which files may be restored. The table's own directories, and those in
 	// the policy's expire.locations, are always permitted.
 	Locations []string
@@ -38,7 +42,8 @@ type RestoreResult struct {
 
 // TrashRun counts the files that one run moved to the trash.
 type TrashRun struct {
-	Run       string // pass it as RestoreOptions.Run to restore these files
+	// Run identifies the run that moved the files to the trash. Pass it as RestoreOptions.Run to restore them.
+	Run       string
 	TrashedAt time.Time
 	Due       time.Time // when the grace period ends, and the files may be deleted for good
 	Files     int

@@ -30,7 +30,8 @@ type TableResult struct {
 	Status Status // the most severe status of the table's steps
 	Err    error  // the most severe error of the table, or nil
 
-	Compact    *CompactResult // also set by a step with PublishOptions
+	// Compact is the result of the compaction, or of publishing a distributed compaction (a step with PublishOptions).
+	Compact    *CompactResult
 	Manifests  *ManifestsResult
 	Statistics *StatisticsResult
 	Expire     *ExpireResult
@@ -97,8 +98,10 @@ func marshalRedacted(v any) ([]byte, error) {
 // Result holds what the results of all steps have in common.
 type Result struct {
 	Status Status
-	Reason string   // one sentence for an operator
-	Notes  []string // decisions that the operator may not expect
+	// Reason summarizes for an operator, in one sentence, what the step did or why it did nothing.
+	Reason string
+	// Notes are messages about decisions that the operator may not expect, such as why some files were kept.
+	Notes []string
 
 	Disabled bool // the step did not run, because the policy disables the table or the step
 	// Limitation names the property of a healthy table because of which Run skipped the step or some files, such as
@@ -141,7 +144,8 @@ const (
 	StatusNothingToDo Status = Status(outcome.NothingToDo)
 	StatusPlanned     Status = Status(outcome.Planned)  // a dry run found work
 	StatusDeferred    Status = Status(outcome.Deferred) // the work is left for the next run
-	StatusSkipped     Status = Status(outcome.Skipped)  // the step does not apply; see Result.Limitation
+	// StatusSkipped means that the step does not apply to the table. Result.Limitation names the reason.
+	StatusSkipped Status = Status(outcome.Skipped)
 )
 
 // Errors that end a step. Use errors.Is to test for them. For an unknown table, the error wraps

@@ -16,7 +16,8 @@ type StatisticsOptions struct {
 	// Columns is a comma-separated list of the columns whose distinct values are counted. The default is all top-level
 	// columns of primitive types.
 	Columns string `key:"defaults.statistics.columns"`
-	// NoPartitions disables partition statistics.
+	// NoPartitions computes only the column statistics, and writes no partition statistics file. Without it, the
+	// policy's statistics.partitions decides whether that file is written.
 	NoPartitions bool
 }
 

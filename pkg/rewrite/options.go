@@ -14,23 +14,28 @@ type Options struct {
 	// If none of TargetFileSize, MinInputFiles, SortBy and ClusterBy is set, files are rewritten for their size only if
 	// that lowers the scan cost by about a tenth.
 	TargetFileSize int64
-	// MinInputFiles is the number of candidate files from which a partition is rewritten, however few bytes they have
-	// in total. The default is 5.
+	// MinInputFiles is how many candidate files, such as small files, make a partition worth rewriting even if they
+	// have few bytes in total. The default is 5.
 	MinInputFiles int
-	// RewriteAll makes every data file a candidate. It is the only option that moves files into a finer partition spec,
-	// such as hour(ts) after day(ts).
+	// RewriteAll makes every data file a candidate, whatever its size. Without it, only files that need it are
+	// rewritten, for example because they are small or have many deletes. RewriteAll is the only option that moves
+	// files into a finer partition spec, such as hour(ts) after day(ts).
 	RewriteAll bool
-	// Where restricts the plan to files that may match a SQL condition, such as "day >= '2025-01-01'". All
-	// rows of those files are kept.
+	// Where restricts the plan to the files that may contain rows that match a SQL condition, such as "day >=
+	// '2025-01-01'". It selects files and drops no rows: the rows of those files that do not match are rewritten too.
+	// By default, all files are considered.
 	Where string
 
-	// SortBy overrides the table's sort order, for example "day, id DESC NULLS LAST".
+	// SortBy is the order in which to sort the rows of the new files, for example "day, id DESC NULLS LAST". By
+	// default, the table's sort order applies.
 	SortBy string
-	// ClusterBy is a comma-separated list of columns to cluster by along a Hilbert curve. It cannot be
-	// combined with SortBy.
+	// ClusterBy is a comma-separated list of columns by which to cluster the rows along a Hilbert curve instead of
+	// sorting them, so that a filter on any of these columns reads less data. By default, rows are not clustered.
+	// ClusterBy cannot be combined with SortBy.
 	ClusterBy string
 
-	// Verify makes [Result.Check] compare the values of all rows, in addition to their number.
+	// Verify makes [Result.Check] compare the values of all rows in the new files with those in the input files.
+	// Without it, only the numbers of rows are compared.
 	Verify bool
 	// Parallel is the number of groups that are rewritten concurrently. The default is 1.
 	Parallel int

@@ -22,8 +22,8 @@ type Output struct {
 	Spec        iceberg.PartitionSpec
 	Partition   map[int]any // values by partition field ID
 	SortOrderID int
-	// Modes has the Iceberg metrics mode of each field by ID, such as "counts" or "truncate(16)". Other fields have
-	// DefaultMode.
+	// Modes has the Iceberg metrics mode of each field by ID, such as "counts" or "truncate(16)". A field that is not
+	// in Modes has DefaultMode.
 	Modes       map[int]string
 	DefaultMode string
 }

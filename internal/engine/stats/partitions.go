@@ -58,8 +58,10 @@ type PartitionFile struct {
 
 // partitionRow holds the statistics of one partition, which become one row of the partition statistics file.
 type partitionRow struct {
-	values map[int]any       // partition values by partition field ID
-	counts [columnsEnd]int64 // the other columns by field ID; updatedSnapshotID is 0 if the snapshot has expired
+	values map[int]any // partition values by partition field ID
+	// counts has the values of all columns but the partition, indexed by their field IDs in the statistics file. The
+	// element updatedSnapshotID is 0 if the snapshot that last changed the partition has expired.
+	counts [columnsEnd]int64
 }
 
 // partitionCollector aggregates manifest entries by partition.

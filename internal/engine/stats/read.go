@@ -79,9 +79,13 @@ func (c Column) Distinct() int64 { return int64(c.Sketch.Estimate()) }
 
 // Options configures Read.
 type Options struct {
-	InitialSketches map[int]*theta.CompactSketch // sketches of already counted files, by field ID; may be nil
-	Memory          int64                        // approximate limit in bytes
-	Progress        func(done, total int)        // called concurrently after each file; may be nil
+	// InitialSketches has, by field ID, the sketches of files that were counted earlier. The result then covers those
+	// files too. If it is nil, the result covers only the files that are read.
+	InitialSketches map[int]*theta.CompactSketch
+	// Memory is the approximate memory limit in bytes. It determines how many files are read concurrently, and the
+	// largest page that can be decoded.
+	Memory   int64
+	Progress func(done, total int) // called concurrently after each file; may be nil
 }
 
 // ReadStats counts the work done by Read.
@@ -98,8 +102,9 @@ type sketchCollector struct {
 	fields  []iceberg.NestedField
 	reader  *datafile.Reader
 
-	mu     sync.Mutex
-	unions []*theta.Union // parallel to fields
+	mu sync.Mutex
+	// unions has, for each element of fields, the merged sketch of the files so far.
+	unions []*theta.Union
 	stats  ReadStats
 }
 

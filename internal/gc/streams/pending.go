@@ -46,8 +46,10 @@ const connectCommitLag = 24 * time.Hour
 // checkpoint 42, and the files listed in it, are kept for up to 30 days by default. A leftover manifest of checkpoint
 // 41 is an ordinary orphan.
 type Uncommitted struct {
-	tbl                *table.Table
-	maxAge             time.Duration      // Older files count as abandoned. Negative if nothing is protected.
+	tbl *table.Table
+	// maxAge is the age beyond which an uncommitted file counts as abandoned, and is no longer kept. A negative value
+	// keeps no file.
+	maxAge             time.Duration
 	flinkCheckpoints   map[streamID]int64 // Last committed checkpoint of each Flink writer.
 	connectCommittedAt time.Time          // The earliest of the connectors' last commits. Zero without connectors.
 	manifests          []string           // Manifests of uncommitted Flink checkpoints.

@@ -66,16 +66,20 @@ type streamWriter struct {
 	// isSource is true if this is Flink's ConvertEqualityDeletes task on a branch that it reads. depths then has only
 	// the depth of the last snapshot that the task has replayed, and last is its newest commit to its target branch.
 	isSource bool
-	// isStaging is true if that task reads this branch, and commits to another branch.
+	// isStaging is true if the writer is Flink's ConvertEqualityDeletes task, which reads this branch and commits to
+	// another branch.
 	isStaging bool
 }
 
 // branchHistory is the part of a branch that a restored writer can search: the head and its
 // ancestors, up to the first expired snapshot.
 type branchHistory struct {
-	name    string
-	chain   []*table.Snapshot // Head first.
-	writers []*streamWriter   // Most recently active first, then those that addConverterSources adds.
+	name string
+	// chain holds the branch's head and its ancestors, newest first.
+	chain []*table.Snapshot
+	// writers holds the streaming writers that have committed to the branch, most recently active first. They are
+	// followed by the ConvertEqualityDeletes tasks of Flink that read the branch.
+	writers []*streamWriter
 }
 
 // branchHistories returns the ancestry and the streaming writers of every branch, sorted by branch name. harmlessKeys

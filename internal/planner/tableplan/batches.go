@@ -22,8 +22,9 @@ import (
 //
 // Batches and its plans are not safe for concurrent use.
 type Batches struct {
-	// Cold lists manifests in which an earlier run has left no work, and may be nil. They are read only if the other
-	// manifests show a need for them. It must be set before the first call of Next.
+	// Cold lists manifests in which an earlier run has left no work. They are read only if the other manifests show a
+	// need for them. If Cold is nil, no manifest is skipped for that reason. It must be set before the first call of
+	// Next.
 	Cold *snapshot.Cold
 
 	options planner.Options

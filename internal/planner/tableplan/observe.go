@@ -16,9 +16,12 @@ import (
 // A partition's observed order is determined from the column bounds of a sample of its files. These constants limit the
 // samples, and so the memory that the bounds take.
 const (
-	sampledFiles      = 64 // per partition
-	sampledColumns    = 100
-	sampledPartitions = 32 // at a time
+	// sampledFiles is the most files that are sampled in one partition.
+	sampledFiles = 64
+	// sampledColumns is the most columns whose bounds are examined.
+	sampledColumns = 100
+	// sampledPartitions is the most partitions whose samples are in memory at once.
+	sampledPartitions = 32
 )
 
 // planInObservedOrder plans s so that rewrites keep the order that rows happen to have in a table without a sort order.

@@ -32,20 +32,34 @@ import (
 
 // Options configures a compaction.
 type Options struct {
-	Plan     planner.Options
-	Sort     SortLimits
-	Parallel int // number of groups that the Rewriter rewrites concurrently
-	TempDir  string
-	Cold     *snapshot.Cold // manifests in which an earlier run left no work, so the plan may skip them; may be nil
+	Plan planner.Options
+	Sort SortLimits
+	// Parallel is the number of groups that the Rewriter rewrites concurrently. Rounds are sized to keep that many
+	// busy.
+	Parallel int
+	// TempDir is the directory for the temporary index of a table that is too large to be planned at once.
+	TempDir string
+	// Cold lists manifests in which an earlier run left no work, so that the plan may skip them. If it is nil, no
+	// manifest is skipped for that reason.
+	Cold *snapshot.Cold
 
-	ClaimOnlyCommits bool // hold the claim only to commit, not while files are rewritten
-	Distributed      bool // other processes rewrite the groups
+	// ClaimOnlyCommits makes a round rewrite its data files without the claim, and acquire the claim only to commit.
+	// Without it, the round acquires the claim before it plans and rewrites.
+	ClaimOnlyCommits bool
+	// Distributed means that workers rewrite the groups as tasks, and this process plans and commits. Sorted groups are
+	// then kept smaller, and rounds are sized for the workers. Without it, this process rewrites all groups.
+	Distributed bool
 
-	TimeLeft          func() time.Duration // returns the time within which the next round should end; nil means no limit
-	RequestsPerSecond int                  // limit on requests to the store, for estimating durations; 0 means none
+	TimeLeft func() time.Duration // returns the time within which the next round should end; nil means no limit
+	// RequestsPerSecond is the run's limit on requests to the object store, or 0 if there is none. It is not enforced
+	// here, and only serves to estimate how long a round takes.
+	RequestsPerSecond int
 
-	DryRun        bool
-	ManifestsOnly bool // a dry run reads no footers, so its plan may include files that a real run would skip
+	// DryRun reports the plan, and neither writes nor commits anything.
+	DryRun bool
+	// ManifestsOnly makes a dry run faster: it reads no Parquet footers, and does not check the metadata for errors.
+	// Its plan may then include files that a real run would skip. Without it, a dry run does both.
+	ManifestsOnly bool
 }
 
 // Rewriter merges groups of data files into larger files and checks their row counts. It does not
@@ -97,9 +111,13 @@ type Compaction struct {
 	rewriter  Rewriter
 	opts      Options
 
-	batches   *tableplan.Batches
-	plan      *planner.Plan // of the current batch
-	hasMerges bool          // the batch is expected to have delete files to merge
+	batches *tableplan.Batches
+	// plan covers the part of the table that is being compacted, which is all of it unless the table is too large to be
+	// planned at once.
+	plan *planner.Plan
+	// hasMerges reports whether position delete files are expected to need merging once the groups of plan are
+	// rewritten.
+	hasMerges bool
 
 	// checkedSequence is the sequence number up to which commits were searched for lost deletes: position deletes that
 	// a writer committed after their data file had been replaced.

@@ -166,7 +166,8 @@ type conversionCommit struct {
 	conversion *engine.Conversion
 	written    []string // the files that the round wrote before it acquired the claim
 
-	head      *planner.Plan // of the snapshot that changes apply to
+	// head is the plan of the snapshot on which changes can be committed.
+	head      *planner.Plan
 	changes   manifest.FileChanges
 	manifests manifest.Replacement
 }

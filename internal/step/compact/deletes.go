@@ -23,7 +23,9 @@ type deleteRounds struct {
 
 	finished bool
 	skipped  []planner.Skip // delete files that the last round could not read
-	backlog  int            // the number of merges that the last round deferred
+	// backlog is the number of merges that the last round deferred. If the next round does not defer fewer, the rest is
+	// left for the next run.
+	backlog int
 }
 
 // Pending reloads the table, and reports whether it has delete files to merge or remove, or manifests to repair. It
@@ -80,7 +82,8 @@ type deleteCommit struct {
 	round   *commit.Round
 	written []string // new delete files, including those of merges that were skipped or dropped
 
-	head      *planner.Plan // of the snapshot that change applies to
+	// head is the plan of the snapshot on which change can be committed.
+	head      *planner.Plan
 	change    engine.DeleteRewrite
 	manifests manifest.Replacement
 }

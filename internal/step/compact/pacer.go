@@ -66,12 +66,16 @@ func (w *workload) add(groups ...planner.Group) {
 // within the time that is left in the run. pacer estimates durations from the previous round, or else from assumed
 // speeds.
 type pacer struct {
-	opts    Options
-	maxHold time.Duration // after which a round yields the claim; 0 means never
+	opts Options
+	// maxHold is the time after which a round yields the claim to a waiting writer. 0 means never.
+	maxHold time.Duration
 
-	last        workload // the size of the latest finished round
-	lastSeconds float64  // its duration; 0 until a round has finished
-	contended   bool     // other writers have invalidated many groups; see contentionDivisor
+	last workload // the size of the latest finished round
+	// lastSeconds is the duration of the latest finished round, or 0 until a round has finished.
+	lastSeconds float64
+	// contended is set once other writers have invalidated at least a quarter of a round's groups. All later rounds are
+	// then sized to end within maxHold, unless that is 0.
+	contended bool
 }
 
 func newPacer(o Options, maxHold time.Duration) pacer { return pacer{opts: o, maxHold: maxHold} }

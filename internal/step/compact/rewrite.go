@@ -28,9 +28,13 @@ type rewriteRounds struct {
 	pacer      pacer
 	workers    Workers // nil if this process rewrites the groups
 
-	replanned bool // Prepare has been called, so later calls keep the groups instead of planning again
+	// replanned is set once the first round has planned again on the latest snapshot. Later rounds keep the groups of
+	// that plan, and only check that they are still valid.
+	replanned bool
 
-	invalidated *roundCommit // the last round, if other writers invalidated groups that are not yet requeued
+	// invalidated is the last round if other writers invalidated some of its groups, until Pending has moved those
+	// groups to the end of the plan. Otherwise it is nil.
+	invalidated *roundCommit
 }
 
 func (rr *rewriteRounds) run(ctx context.Context) error {
@@ -273,11 +277,15 @@ type rewriteCommit struct {
 	compaction *Compaction
 	round      *commit.Round
 
-	plan      *planner.Plan        // of the snapshot that the results apply to
-	results   []engine.Result      // groups to commit
-	dropped   []engine.Result      // groups that concurrent commits invalidated
-	rowCheck  engine.CheckResult   // from the latest check or rebase
-	manifests manifest.Replacement // reuses manifests across commit attempts
+	// plan is the plan of the snapshot on which results can be committed.
+	plan    *planner.Plan
+	results []engine.Result // groups to commit
+	dropped []engine.Result // groups that concurrent commits invalidated
+	// rowCheck is the outcome of the latest check or rebase of results: the sequence number of the outputs, and the
+	// delete files that the commit removes.
+	rowCheck engine.CheckResult
+	// manifests writes the manifests of the commit, and keeps them for reuse after a conflict.
+	manifests manifest.Replacement
 
 	// lastDeletes is the number of new position deletes that the last rebase found, by file, and lastRebase is its
 	// duration. They show whether rebasing catches up with the writers; see dropIfFallingBehind.

@@ -17,13 +17,28 @@ import (
 // planner.Options.MaxGroupBytes, because the outputs of separate groups would overlap. See
 // docs/adr/0020-size-of-sorted-groups.md.
 type SortLimits struct {
-	MaxBytes       int64         // the largest input size of a sorted group; 0 leaves Options.Plan unchanged
-	SpillBytes     int64         // input that temporary storage allows sorting at once; 0 means no limit
-	IsWorker       bool          // this process both plans and rewrites tasks, so SpillBytes applies to them
-	MaxDuration    time.Duration // time budget of the run; 0 means no limit
-	BytesPerSecond int64         // known upper bound on the throughput; 0 means none
+	// MaxBytes is the input size up to which a sorted group may grow, unless the other fields lower that limit. If it
+	// is 0, they do not affect the size of groups, and only the limits in Options.Plan apply: MaxGroupBytes, or
+	// MaxSortBytes or MaxOverlapBytes where those allow more.
+	MaxBytes int64
+	// SpillBytes is how many bytes of input this process can sort at once, given its temporary space and memory. It
+	// limits sorted groups, unless only other processes rewrite them. 0 means no limit.
+	SpillBytes int64
+	// IsWorker means that this process plans a distributed compaction and also rewrites some of its tasks, as a shard
+	// does. SpillBytes then limits sorted groups, which it otherwise does not with Options.Distributed. An ordinary run
+	// leaves IsWorker false, and SpillBytes applies to it regardless.
+	IsWorker bool
+	// MaxDuration is the time budget of the run. A sorted group is limited to what can be sorted in half of it. 0 means
+	// no limit.
+	MaxDuration time.Duration
+	// BytesPerSecond is the most input per second that the run's bandwidth limit lets it rewrite, or 0 if there is no
+	// such limit. It caps the speed that is assumed when sorted groups and rounds are sized.
+	BytesPerSecond int64
 
-	frequentDeletes bool // see hasFrequentDeletes
+	// frequentDeletes reports whether other writers have deleted rows in at least three commits of the last hour, not
+	// counting upserts. Such a delete discards the work of a task that sorts, so a distributed compaction then keeps
+	// sorted groups within Options.Plan.MaxGroupBytes. An ordinary run ignores it. limitSortedGroups sets it.
+	frequentDeletes bool
 }
 
 const (

@@ -33,8 +33,11 @@ type Tally struct {
 	earlierSkipped                []planner.Skip
 	earlierHeldBack               planner.HeldBack
 
-	overlap *sortorder.Overlap         // of the table's files, updated after each commit; nil if it is not measured
-	failure error                      // of the first group or conversion that failed
+	// overlap measures how much the table's files overlap, for the report. It is updated after each commit, and is nil
+	// if overlap is not measured.
+	overlap *sortorder.Overlap
+	// failure is the error of the first group or conversion that failed, or nil.
+	failure error
 	left    map[string]result.WorkLeft // the groups that are left for the next run, by ID
 }
 

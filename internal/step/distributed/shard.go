@@ -20,11 +20,14 @@ import (
 	"compactor/internal/textfmt"
 )
 
-// Shard identifies one process of a sharded compaction. maintenance.Shard describes the fields.
+// Shard identifies one process of a sharded compaction.
 type Shard struct {
-	Run          string
+	// Run is the ID of the compaction. It is the same for all its shards, and must never be reused.
+	Run string
+	// Index is the number of this shard, from 0, and Count is the number of shards. Shard 0 also plans and commits.
 	Index, Count int
-	Wait         time.Duration
+	// Wait is how long the other shards wait for shard 0 to start the next round. 0 means one hour.
+	Wait time.Duration
 }
 
 var runIDPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
@@ -63,7 +66,9 @@ func (s Shard) silence() time.Duration { return min(maxShardSilence, s.Wait/2) }
 // shardRound is the content of the file through which shard 0 assigns tasks to the shards. Shard 0 overwrites the file
 // at the start of every round, and once more to announce that the compaction has ended.
 type shardRound struct {
-	ID               string         // unique, even if shard 0 is restarted; empty once Ended is set
+	// ID identifies the round, so that a shard's status can refer to it. It is unique even if shard 0 is restarted, and
+	// empty once Ended is set.
+	ID               string
 	Tasks            map[int][]Task // by shard index
 	Total            int            // number of tasks of all shards
 	Ended, Succeeded bool           // whether the compaction is over, and whether it ended without an error
@@ -73,8 +78,10 @@ type shardRound struct {
 // its own file, and overwrites it with every heartbeat. A shard responds to every round, even if it has no tasks, which
 // shows shard 0 that it is alive.
 type shardStatus struct {
-	Round     string       // the shardRound.ID that this status responds to
-	Heartbeat int64        // a timestamp; only its changes matter, so clocks need not agree
+	Round string // the shardRound.ID that this status responds to
+	// Heartbeat is a timestamp that the shard keeps updating to show that it is alive. Only its changes matter, so
+	// clocks need not agree.
+	Heartbeat int64
 	Results   []TaskResult // of the round's tasks that have finished so far
 	Done      bool         // the shard has finished its work for this round
 	Exited    bool         // the shard will not respond to another round

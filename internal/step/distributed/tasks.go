@@ -29,25 +29,34 @@ import (
 // in the table's metadata directory, so the size of a Task does not depend on their number. A Task can be encoded as
 // JSON. It contains no credentials, and must not be modified.
 type Task struct {
-	Version  string          `json:"version"`          // compactor version that planned the task
-	Table    []string        `json:"table"`            // namespace and name
-	Branch   string          `json:"branch,omitempty"` // empty for main
-	Metadata string          `json:"metadata_file"`    // location of the metadata file that was planned on
-	Snapshot int64           `json:"snapshot_id"`      // ID of the snapshot that was planned on
-	Layout   string          `json:"layout"`           // digest of the UUID, schema, spec, sort order and properties
-	Plan     planner.Options `json:"plan"`             // the options with which Publish reproduces the plan
-	Group    string          `json:"group"`            // ID of the file group within the plan
-	Digest   string          `json:"digest"`           // digest of the group's file list
-	Files    int             `json:"files"`            // number of data files in the group
-	Bytes    int64           `json:"bytes"`            // their total size
-	Rewrite  RewriteSettings `json:"rewrite"`
+	Version  string   `json:"version"`          // compactor version that planned the task
+	Table    []string `json:"table"`            // namespace and name
+	Branch   string   `json:"branch,omitempty"` // empty for main
+	Metadata string   `json:"metadata_file"`    // location of the metadata file that was planned on
+	Snapshot int64    `json:"snapshot_id"`      // ID of the snapshot that was planned on
+	// Layout is a digest of the table's UUID, schema, partition spec, sort order and properties when the task was
+	// planned. If the file Metadata has been deleted since, the task can proceed only if the table still has this
+	// digest.
+	Layout string          `json:"layout"`
+	Plan   planner.Options `json:"plan"`  // the options with which Publish reproduces the plan
+	Group  string          `json:"group"` // ID of the file group within the plan
+	// Digest is a digest of the group's files and deletes. It shows that a worker's file list, or a group that is
+	// planned again, is the one that the task was made for.
+	Digest  string          `json:"digest"`
+	Files   int             `json:"files"` // number of data files in the group
+	Bytes   int64           `json:"bytes"` // their total size
+	Rewrite RewriteSettings `json:"rewrite"`
 }
 
 // RewriteSettings tells a worker how to configure its Rewriter. The values are spelled as in the
 // configuration file.
 type RewriteSettings struct {
-	Recompress bool   `json:"recompress,omitempty"`
-	StoreCopy  string `json:"store_copy,omitempty"`
+	// Recompress disables server-side copies, and compresses spliced pages again if the table sets a compression level.
+	// Without it, a change of that level alone does not affect spliced or copied pages.
+	Recompress bool `json:"recompress,omitempty"`
+	// StoreCopy selects which row groups the object store copies server-side: "auto", "always" or "never". Empty means
+	// "auto".
+	StoreCopy string `json:"store_copy,omitempty"`
 }
 
 // OutputManifest describes a manifest that lists a task's output files. Callers should treat it as
@@ -58,14 +67,19 @@ type OutputManifest manifest.File
 // and must be passed to Publish unmodified.
 type TaskResult struct {
 	Task
-	Succeeded       bool             `json:"succeeded,omitempty"`     // the task wrote its outputs
-	Ordered         bool             `json:"ordered,omitempty"`       // the outputs keep the row order of the inputs
-	Outputs         []OutputManifest `json:"outputs,omitempty"`       // manifests that list the new data files
-	Skipped         []planner.Skip   `json:"skipped,omitempty"`       // why some files of the group were not rewritten
-	SkippedFiles    []byte           `json:"skipped_files,omitempty"` // big-endian bitmap of their indexes in the group
-	Error           string           `json:"error,omitempty"`         // why the task failed, or empty
-	IntegrityFailed bool             `json:"halt,omitempty"`          // Error is a failed integrity check
-	Checksum        string           `json:"sum,omitempty"`           // SHA-256 of the other fields, if Succeeded
+	Succeeded bool             `json:"succeeded,omitempty"` // the task wrote its outputs
+	Ordered   bool             `json:"ordered,omitempty"`   // the outputs keep the row order of the inputs
+	Outputs   []OutputManifest `json:"outputs,omitempty"`   // manifests that list the new data files
+	Skipped   []planner.Skip   `json:"skipped,omitempty"`   // why some files of the group were not rewritten
+	// SkippedFiles is a big-endian bitmap of the files that were not rewritten, by their index in the group.
+	SkippedFiles []byte `json:"skipped_files,omitempty"`
+	Error        string `json:"error,omitempty"` // why the task failed, or empty
+	// IntegrityFailed means that Error is a failed integrity check. Publishing such a result fails the whole step,
+	// whereas other errors affect only their task.
+	IntegrityFailed bool `json:"halt,omitempty"`
+	// Checksum is the SHA-256 of the other fields, by which Publish detects a modified result. It is set only if
+	// Succeeded is.
+	Checksum string `json:"sum,omitempty"`
 }
 
 // computeChecksum returns the value for r.Checksum, a digest of all other fields. It lets the committing process detect

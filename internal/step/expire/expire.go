@@ -40,18 +40,23 @@ type Options struct {
 	RetainLast int
 	// SnapshotIDs, if not empty, expires exactly these snapshots instead of selecting them by age.
 	SnapshotIDs []int64
-	// Scheduled leaves a table with over 50 snapshots alone until a sixth of them can expire, or until one of them has
-	// been able to expire for 19 hours.
+	// Scheduled lets expirable snapshots accumulate, because each expiration has to read the whole history. A table
+	// with over 50 snapshots is then left alone until a sixth of them can expire, or until one of them has been able to
+	// expire for 19 hours. Without it, every snapshot that can expire does so now.
 	Scheduled bool
 
 	// StreamMaxAge is how long after a streaming writer's last commit the snapshots needed to restore it are retained.
-	// Zero means the default, and a negative value protects no stream.
+	// Zero means streams.DefaultMaxAge, and a negative value protects no stream.
 	StreamMaxAge time.Duration
-	// HarmlessSummaryKeys are the snapshot summary keys that the operator has declared not to be bookmarks.
+	// HarmlessSummaryKeys are the snapshot summary keys that the operator has declared not to be bookmarks. Any other
+	// unknown key counts as the bookmark of a streaming writer, for which snapshots are retained.
 	HarmlessSummaryKeys []string
-	// AllowFlinkV3Upsert expires snapshots even if Flink upserts into a format v3 table, which can break that job.
+	// AllowFlinkV3Upsert expires snapshots even if Flink upserts into a branch of a format v3 table. With Iceberg 1.11
+	// and 1.12, that makes the job's commits fail permanently. Without it, a plan that would remove a snapshot of such
+	// a branch expires nothing.
 	AllowFlinkV3Upsert bool
-	// CleanExpiredMetadata also removes unused schemas and partition specs.
+	// CleanExpiredMetadata also removes the schemas and partition specs that no remaining snapshot needs. Without it,
+	// all of them stay.
 	CleanExpiredMetadata bool
 
 	Cleanup      gc.CleanupOptions // how the files of the expired snapshots are deleted
@@ -68,11 +73,13 @@ type expiration struct {
 	opts      Options
 	rep       *result.Expire
 	cleanup   *gc.Cleanup
-	usage     manifestUsage // filled only with CleanExpiredMetadata
-	purged    result.Purge  // what this step has purged from the trash
+	// usage records which partition specs the manifests of the retained snapshots use, and whether any of them is a
+	// delete manifest. It is filled only with Options.CleanExpiredMetadata.
+	usage  manifestUsage
+	purged result.Purge // what this step has purged from the trash
 
-	// checkedSequence is the sequence number up to which rejectLostDeletes has examined the commits, and found no
-	// problem.
+	// checkedSequence is the sequence number up to which the commits have been searched for lost deletes, without
+	// finding any. rejectLostDeletes continues from there.
 	checkedSequence int64
 }
 

@@ -42,7 +42,9 @@ func removeSnapshotUpdates(ids []int64) (updates []table.Update) {
 type snapshotRemoval struct {
 	table.Update
 
-	localIDs []int64 // the snapshots that Apply removes; nil in all updates but the first
+	// localIDs are the snapshots that this update removes when compactor applies it to the metadata itself. The first
+	// update of a request has all of the request's snapshots, and the other updates have none.
+	localIDs []int64
 }
 
 // Apply removes all snapshots of the request from b if r is the request's first removal, and otherwise does nothing.

@@ -20,10 +20,14 @@ import (
 // expirationPlan lists the snapshots, refs, schemas and partition specs that an expiration removes. For the report, it
 // also says why other old snapshots stay.
 type expirationPlan struct {
-	snapshots  []table.Snapshot        // oldest first
-	refs       []string                // sorted
-	schemas    []int                   // IDs
-	specs      []int                   // IDs
+	// snapshots are the snapshots to expire, oldest first.
+	snapshots []table.Snapshot
+	// refs are the names of the branches and tags to remove, sorted.
+	refs []string
+	// schemas are the IDs of the unused schemas to remove.
+	schemas []int
+	// specs are the IDs of the unused partition specs to remove.
+	specs      []int
 	streams    []result.RetainedStream // the streaming writers for which old snapshots stay
 	kept       result.OldSnapshots     // the other old snapshots that stay, counted by reason
 	skipReason string                  // why nothing may expire at all, or ""
@@ -182,8 +186,11 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 
 // retention collects the IDs of the snapshots that the retention rules keep, while planByAge examines a table's refs.
 type retention struct {
-	keep        map[int64]bool // retained by any rule
-	formerHeads map[int64]bool // recently a branch's head; Iceberg Java might expire them
+	// keep has the snapshots that any retention rule keeps.
+	keep map[int64]bool
+	// formerHeads has the snapshots that are kept because they were a branch's head during the retention period, so
+	// that time travel still finds them. Iceberg Java might expire them.
+	formerHeads map[int64]bool
 	newest      map[int64]bool // among the newest Options.RetainLast snapshots of a branch
 	reachable   map[int64]bool // heads and ancestors of retained branches, whether kept or not
 }

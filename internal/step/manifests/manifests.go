@@ -19,19 +19,24 @@ import (
 // DefaultTargetSize is Iceberg's default target manifest size, in bytes.
 const DefaultTargetSize = 8 << 20
 
-// Options configures Run. maintenance.ManifestsOptions describes TargetSize and Where.
+// Options configures Run.
 type Options struct {
+	// TargetSize is the desired size of a manifest in bytes. 0 means DefaultTargetSize, 8 MiB.
 	TargetSize int64
-	Memory     int64 // budget in bytes; 0 means 1 GiB
-	Where      string
-	DryRun     bool
+	// Memory is the memory budget in bytes, a quarter of which buffers entries for sorting. 0 means 1 GiB.
+	Memory int64
+	// Where is a SQL condition that restricts the merge to the manifests that list at least one file that may match it.
+	// If it is empty, all manifests are considered.
+	Where string
+	// DryRun reports the plan, and neither writes nor commits anything.
+	DryRun bool
 
 	// SmallFileBytes is the size below which a data file is small. If only a few entries are for small files, they go
 	// into a manifest of their own. The next compaction replaces those files, and then need not copy the other entries.
-	// See manifest.Writer.Separate.
+	// With 0, no entries are set apart.
 	SmallFileBytes int64
-	// Cold lists manifests that an earlier run has checked for errors. Run checks them again only if it merges them. It
-	// may be nil.
+	// Cold lists manifests that an earlier run has checked for errors. Run checks them again only if it merges them. If
+	// Cold is nil, no manifest counts as checked.
 	Cold *snapshot.Cold
 }
 

@@ -21,15 +21,19 @@ import (
 // rewrite is the merge of one round. It writes the new manifests, verifies them against the input manifests, and builds
 // the commit that replaces the inputs.
 type rewrite struct {
-	opts          Options
-	meta          table.Metadata
-	specs         manifest.Specs
-	reader        manifest.Reader
-	snapshot      *manifest.Commit  // only creates the writers of the new manifests; stage begins its own commit
-	replaced      map[string]bool   // paths of the input manifests
-	firstRowIDs   map[string]*int64 // of the input manifests, by path
-	written       []manifest.File   // the new manifests
-	inputChecksum entryChecksum     // of the live entries of the input manifests
+	opts   Options
+	meta   table.Metadata
+	specs  manifest.Specs
+	reader manifest.Reader
+	// snapshot serves only to create the writers of the new manifests. It is never committed, because each commit
+	// attempt begins its own manifest.Commit.
+	snapshot *manifest.Commit
+	replaced map[string]bool // paths of the input manifests
+	// firstRowIDs has the first row ID of each input manifest, by path.
+	firstRowIDs map[string]*int64
+	written     []manifest.File // the new manifests
+	// inputChecksum covers the live entries of the input manifests. The new manifests must have the same checksum.
+	inputChecksum entryChecksum
 }
 
 func newRewrite(ctx context.Context, tbl *table.Table, files *tableio.Files, o Options) (*rewrite, error) {

@@ -36,7 +36,9 @@ type rounds struct {
 	committer *commit.Committer
 	opts      Options
 
-	budget float64 // total mergeCost of the next round
+	// budget is how much work the next round may do, in the bytes that mergeCost estimates for each manifest. It is
+	// infinite if the time for holding the claim has no limit.
+	budget float64
 	// pending holds the paths of the manifests that the next round may merge, and is nil before the first commit. Later
 	// rounds ignore the manifests that other writers have added since, so that the step ends.
 	pending map[string]bool

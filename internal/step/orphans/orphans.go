@@ -101,7 +101,9 @@ type rounds struct {
 	committer *commit.Committer
 	plan      *gc.Orphans
 	budget    *gc.Budget
-	hasStaged bool // copying the first chunk to the trash has started
+	// hasStaged is true once the step has begun to copy orphans to the trash. Until then, a chunk of orphans is copied
+	// even if the step's time is up, so that the step makes progress.
+	hasStaged bool
 }
 
 // Pending reports whether another round has orphans to delete. If necessary, it first copies the next chunk of orphans

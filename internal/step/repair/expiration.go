@@ -37,7 +37,9 @@ type expiration struct {
 	// isRequested means that the operator has asked for the expiration, or that an earlier repair has left it
 	// unfinished.
 	isRequested bool
-	surveyed    check.Report // the missing and unreadable files of all snapshots; see survey
+	// surveyed is the result of checking all snapshots for missing and unreadable files. It determines which snapshots
+	// are expired.
+	surveyed check.Report
 }
 
 func newExpiration(committer *commit.Committer, o Options) *expiration {

@@ -15,6 +15,7 @@ import (
 // kept, means that the entry stays.
 type removal string
 
+// The reasons for which a repair removes a manifest entry, each worded as the fix in the report. With kept, it stays.
 const (
 	kept             removal = ""
 	removedMissing   removal = "remove the file from the table"

@@ -22,7 +22,10 @@ type Drops struct {
 	DropDuplicateFiles     bool // keep one entry of each file that is listed several times
 	AcceptLostDeletes      bool // stop reporting deletes that a rewrite has lost; the operator has fixed the rows
 	ExpireBroken           bool // expire broken old snapshots, and undo the rewrites that wrote missing files
-	IgnoreVersions         bool // give up rows or commits, and accept overwritten files, although copies exist
+	// IgnoreVersions repairs the table as if the trash and the bucket had no earlier versions of its files. The repair
+	// then restores nothing, may give up rows or commits, and accepts overwritten files. Without it, the repair
+	// restores exact copies, and does none of the rest while an earlier version may exist.
+	IgnoreVersions bool
 	// MaxMissingRatio is the largest fraction of the branch's data files that may be missing for the repair to still
 	// remove files. More missing files suggest a wrong endpoint rather than a loss. 0 means 0.1, or 0.5 if at most 10
 	// files are missing.
@@ -35,12 +38,17 @@ type planner struct {
 	opts       Drops
 	expiration *expiration
 	findings   []check.Finding
-	suspects   map[fileID]bool          // the files whose manifest entries a plan may change
-	hasCopy    map[string]bool          // paths of the broken files that have a copy in a trash or an S3 version
-	search     check.CopySearch         // whether the search for such copies was complete
-	cannotUndo map[int64]bool           // the rewrites whose inputs cannot be put back, by snapshot ID
-	emptyDirs  map[string]bool          // local directories that may be unmounted; see findEmptyDirs
-	scans      map[string]*manifestScan // by manifest path, so that later plans read only new manifests
+	suspects   map[fileID]bool // the files whose manifest entries a plan may change
+	hasCopy    map[string]bool // paths of the broken files that have a copy in a trash or an S3 version
+	// search tells whether the search for copies of broken files, in a trash or among S3 versions, was complete. If it
+	// failed, no file is dropped without Drops.IgnoreVersions.
+	search     check.CopySearch
+	cannotUndo map[int64]bool // the rewrites whose inputs cannot be put back, by snapshot ID
+	// emptyDirs is true for each local directory of a missing file that is empty or cannot be listed. That suggests a
+	// volume that is not mounted, rather than lost files.
+	emptyDirs map[string]bool
+	// scans has what was read from each manifest, by path, so that later plans read only new manifests.
+	scans map[string]*manifestScan
 
 	hasDuplicates bool // a data file is listed more than once
 }

@@ -13,9 +13,12 @@ import (
 // attempt records the files that one commit attempt has written, so that the next attempt can reuse them after a
 // conflict.
 type attempt struct {
-	commit    *manifest.Commit            // nil if the attempt adds no snapshot
-	manifests map[string][]manifest.File  // the rewritten manifests, by manifestKey
-	vectors   map[string]iceberg.DataFile // the merged deletion vectors, by mergeKey
+	commit *manifest.Commit // nil if the attempt adds no snapshot
+	// manifests has the rewritten manifests. The key, from plan.manifestKey, identifies the input manifest and the
+	// changes to it.
+	manifests map[string][]manifest.File
+	// vectors has the merged deletion vectors. The key, from mergeKey, identifies the vectors that were merged.
+	vectors map[string]iceberg.DataFile
 }
 
 // Unused returns the files of failed commit attempts that can be deleted after the commit. Those are the paths in

@@ -27,17 +27,29 @@ import (
 	"compactor/internal/store/tableio"
 )
 
-// Options configures Run. maintenance.RepairOptions describes the fields.
+// Options configures Run.
 type Options struct {
-	Drops    Drops
+	// Drops permits the fixes that change query results or give up history. The zero value permits none of them.
+	Drops Drops
+	// ReadData reads all files, so that wrong record counts and column metrics are found and corrected. Without it,
+	// the manifest entries are not compared with the rows of their data files.
 	ReadData bool
-	Memory   int64
-	DryRun   bool
+	// Memory is the memory budget in bytes for checking the table. 0 means 1 GiB.
+	Memory int64
+	// DryRun reports the fixes, and neither restores nor commits anything.
+	DryRun bool
+	// Progress, if set, is called concurrently with the current activity of the check and its counts of files.
 	Progress func(activity string, done, total int)
 
-	StreamMaxAge        time.Duration
+	// StreamMaxAge is how long after a streaming writer's last commit the snapshots that it needs to restart are
+	// protected when broken snapshots are expired. 0 means the default, and a negative value protects no stream.
+	StreamMaxAge time.Duration
+	// HarmlessSummaryKeys are the snapshot summary keys that the operator has declared not to be bookmarks. They do not
+	// keep a broken snapshot from being expired.
 	HarmlessSummaryKeys []string
-	AllowFlinkV3Upsert  bool
+	// AllowFlinkV3Upsert expires broken snapshots even if Flink upserts into a table of format version 3, which can
+	// break that job. Without it, no snapshot of the branch that such a job writes to is expired.
+	AllowFlinkV3Upsert bool
 }
 
 // checkOptions returns the options for package check that correspond to o. The check calls reload if it needs a newer

@@ -153,4 +153,5 @@ func (p *planner) checkGivingUp() string {
 	}
 }
 
+// searchFailed tells the operator that a repair gives up no files or snapshots, because copies of them may still exist.
 const searchFailed = "the search for earlier versions of files failed; try again, or use --ignore-versions"

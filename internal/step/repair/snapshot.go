@@ -37,10 +37,13 @@ type entry struct {
 	sequence int64            // data sequence number; a plan may raise it
 	target   string           // the only data file that these position deletes apply to, or ""
 
-	// A plan sets these.
-	missing, unreadable bool // unreadable includes missing, corrupt and unchecked files
-	correction          correction
-	removal             removal
+	// missing means that the check did not find the file. unreadable means that the file is missing or corrupt, or
+	// could not be checked. A plan sets both.
+	missing, unreadable bool
+	// correction has the true values that the plan writes in place of the entry's wrong ones.
+	correction correction
+	// removal is the reason why the plan removes the entry, or kept if it stays.
+	removal removal
 }
 
 // totals holds the totals of a snapshot summary. The arrays are indexed by content type.
@@ -155,16 +158,21 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 // snapshot is a working copy of the snapshot to repair. It has all manifests, and those manifest entries that the
 // repair may change, indexed in several ways. Each plan has its own copy, and records its decisions in the entries.
 type snapshot struct {
-	manifests []iceberg.ManifestFile // those that exist
-	missing   []iceberg.ManifestFile // those that the check found missing
-	indexes   map[string][]int       // positions in manifests, by path; a manifest may be listed twice
-	totals    totals                 // of all live entries in manifests, before the repair
-	equality  map[int64]int          // number of equality delete files that stay, by sequence number
+	// manifests are the snapshot's manifests that exist, and missing are those that the check found missing.
+	manifests []iceberg.ManifestFile
+	missing   []iceberg.ManifestFile
+	indexes   map[string][]int // positions in manifests, by path; a manifest may be listed twice
+	totals    totals           // of all live entries in manifests, before the repair
+	equality  map[int64]int    // number of equality delete files that stay, by sequence number
 
-	entries    map[place]*entry
-	byFile     map[fileID][]*entry
-	byIdentity map[string][]*entry // by check.IdentityOf
-	byTarget   map[string][]*entry // by entry.target
+	entries map[place]*entry
+	byFile  map[fileID][]*entry
+	// byIdentity groups the entries of which a snapshot may have only one: those of the same file, or the deletion
+	// vectors of the same data file. The key is the result of check.IdentityOf.
+	byIdentity map[string][]*entry
+	// byTarget has the entries by the path of the only data file that they delete from. The key "" is for entries
+	// without such a file.
+	byTarget map[string][]*entry
 }
 
 // readSnapshot loads the manifests of tbl's current snapshot and the entries that a repair may change. Each call

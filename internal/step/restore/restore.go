@@ -30,12 +30,17 @@ import (
 // the listing.
 const batchSize = 4000
 
-// Options configures Run. maintenance.RestoreOptions describes the fields.
+// Options configures Run.
 type Options struct {
-	Run       string
-	AllRuns   bool
+	// Run selects the files that the run with this name moved to the trash. Without Run and AllRuns, the trash is only
+	// listed.
+	Run string
+	// AllRuns selects the files of every run. If several runs trashed the same path, the newest copy is restored.
+	AllRuns bool
+	// Locations are directories to which files may be restored, in addition to the table's own.
 	Locations []string
-	DryRun    bool
+	// DryRun only checks that the selected files can be restored, and copies nothing.
+	DryRun bool
 }
 
 // Run copies the files that o selects from the table's trash back to their original paths. If o sets neither Run nor

@@ -25,8 +25,12 @@ type attachment struct {
 
 	file          stats.File           // the column statistics: a Puffin file of distinct value sketches
 	partitionFile *stats.PartitionFile // nil if there are no partition statistics to write
-	writtenPath   string               // of the file that was written last; identifies the commit in the table
-	replacedPath  string               // of the statistics file that the commit replaces, if any
+	// writtenPath is the location of the statistics file that was written last. If the table references it, the commit
+	// was applied.
+	writtenPath string
+	// replacedPath is the location of the snapshot's earlier statistics file, which the commit replaces. It is empty if
+	// there is none.
+	replacedPath string
 }
 
 // commit writes and commits the column and partition statistics together, verifies that the catalog has stored them,

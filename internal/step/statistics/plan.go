@@ -26,13 +26,21 @@ type plan struct {
 	fields                        []iceberg.NestedField // the columns whose distinct values are counted
 	needsColumns, needsPartitions bool                  // the snapshot lacks column statistics, or partition statistics
 
-	previous *reusableStatistics // nil if no existing statistics can be built on
-	isReused bool                // the Puffin file of previous exists and can be built on
-	existing stats.File          // the column statistics to attach or report if no data files are read
+	// previous are the existing statistics, of this snapshot or an ancestor, that may save reading all data files. It
+	// is nil if there are none.
+	previous *reusableStatistics
+	// isReused reports whether the Puffin file of previous was read and can be used, as it is or with more values
+	// added.
+	isReused bool
+	existing stats.File // the column statistics to attach or report if no data files are read
 
-	readsFiles bool                         // the column statistics must be computed from files and sketches
-	files      []iceberg.DataFile           // the live data files that sketches does not cover
-	sketches   map[int]*theta.CompactSketch // of previous, by field ID
+	// readsFiles reports whether column statistics are computed, by adding the values in files to sketches. If not,
+	// existing has the column statistics.
+	readsFiles bool
+	// files are the live data files to read: all of them, or with isReused only those added since previous.
+	files []iceberg.DataFile
+	// sketches has the distinct value sketches of previous, by field ID. It is nil unless values are added to them.
+	sketches map[int]*theta.CompactSketch
 }
 
 // newPlan decides which statistics the current snapshot lacks, and whether the statistics of an earlier snapshot can be

@@ -19,13 +19,19 @@ import (
 	"compactor/internal/result"
 )
 
-// Options configures Run. maintenance.StatisticsOptions describes the fields.
+// Options configures Run.
 type Options struct {
-	Columns      string
+	// Columns is a comma-separated list of the columns whose distinct values are counted. If it is empty, all top-level
+	// columns of primitive types are.
+	Columns string
+	// NoPartitions disables partition statistics. Without it, they are computed for a partitioned table.
 	NoPartitions bool
-	Memory       int64
-	DryRun       bool
-	Progress     func(done, total int)
+	// Memory is the approximate limit in bytes for reading data files. 0 means 1 GiB.
+	Memory int64
+	// DryRun reports what would be computed. It reads no data files and commits nothing.
+	DryRun bool
+	// Progress, if set, is called concurrently after each data file, with the numbers of files read and to read.
+	Progress func(done, total int)
 }
 
 // Run computes the statistics that the current snapshot of main lacks, and commits them. It works on main even if the

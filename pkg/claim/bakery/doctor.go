@@ -16,12 +16,14 @@ import (
 
 // Thresholds holds the thresholds above which Examine reports a finding. Zero fields use the defaults.
 type Thresholds struct {
-	// RetainedWAL is how many bytes of WAL a slot may keep; default 1 GiB.
+	// RetainedWAL is how many bytes of WAL a peer's replication slot may retain before it is reported as a warning;
+	// default 1 GiB.
 	RetainedWAL int64
-	// ClockSkew is the allowed clock difference between nodes; default 5s. Skew affects only the reported
-	// ages, not the safety of claims.
+	// ClockSkew is how far a peer's clock may differ from this node's before it is reported as a warning; default 5s.
+	// Skew affects only the reported ages of claims, not their safety.
 	ClockSkew time.Duration
-	// ResponseTime is how long the peers may take to respond; default 5s.
+	// ResponseTime is how long to wait for the peers to respond to a test request. A peer that takes longer is reported
+	// as an error. The default is 5s.
 	ResponseTime time.Duration
 }
 
@@ -322,6 +324,8 @@ func (e *examination) checkSubscriptions(ctx context.Context) error {
 // worker, ready that it has copied all tables, and onlyBakery that it reads no other publication. The zero value
 // describes a subscription that does not exist.
 type subscriptionState struct {
+	// exists and enabled are true if the subscription exists and is enabled. running means that it has a worker, ready
+	// that it has copied all tables, and onlyBakery that it reads no publication other than the bakery's.
 	exists, enabled, running, ready, onlyBakery bool
 	// The options synchronous_commit, origin and streaming. stream is the first letter of the catalog's value, which is
 	// "f" for off.

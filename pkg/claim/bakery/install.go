@@ -15,7 +15,8 @@ import (
 type Report struct {
 	// Advice lists the server settings that should be changed, but that do not prevent the installation.
 	Advice []Finding
-	// Upgraded lists the nodes that had an older schema. Added lists the new members, in order.
+	// Upgraded names the nodes whose bakery schema was upgraded from an older version. Added names the nodes that have
+	// joined the mesh, in the order in which they joined.
 	Upgraded, Added []string
 	// Changed lists what Install repaired or changed on the existing members, other than the schema. It is nil after
 	// Preview, which returns all changes separately.

@@ -45,6 +45,7 @@ func (m *member) publish(ctx context.Context) error {
 // link is the logical replication of the bakery's rows in one direction between two nodes. It consists of a replication
 // slot on the node from and a subscription on the node to.
 type link struct {
+	// from is the node that sends its rows and has the replication slot, and to is the node that subscribes to them.
 	from, to *member
 	name     string        // The name of both the slot and the subscription.
 	timeout  time.Duration // Limits each wait, such as for the initial copy.

@@ -26,7 +26,8 @@ type member struct {
 	memberName string         // The name stored in bakery.self, which may differ from the plan's Node.Name.
 	membership int64          // The version of the member list. Each addition or removal of a node increments it.
 	peers      map[int]string // The names of the other nodes, by number.
-	window     time.Duration  // Zero while the window is being changed.
+	// window is the mesh's window as this node stores it. It is zero while the window is being changed.
+	window time.Duration
 
 	schemaVersion int // Zero if the schema is not installed.
 }

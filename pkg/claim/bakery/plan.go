@@ -30,7 +30,7 @@ type Node struct {
 // Plan describes a whole mesh, for [Install] or [Remove]. Install adds the nodes that are not yet members in the given
 // order.
 type Plan struct {
-	// Mesh names the mesh; default "main". Nodes of different meshes never join.
+	// Mesh is the name of the mesh; default "main". A node that belongs to a mesh with another name cannot join.
 	Mesh string
 	// Nodes lists all nodes of the mesh: the current members and those to add. For Remove, it may omit a leaving node
 	// that is down.
@@ -45,7 +45,8 @@ type Plan struct {
 	// Logger receives an entry when a schema is migrated, the mesh is created, or a node is added or removed. The zero
 	// value logs nothing.
 	Logger zerolog.Logger
-	// Migrations are the migrations to apply. The default is the result of Migrations.
+	// Migrations are the schema changes that create or upgrade the bakery schema on each node. Nil selects those that
+	// are embedded in this package, which the function [Migrations] returns.
 	Migrations []Migration
 }
 

@@ -22,9 +22,10 @@ const peerPollInterval = 5 * time.Millisecond
 // 1 in order, but not while node 1 is stalled. Except for do and close, its methods must be called through do, which
 // holds the mutex.
 type peer struct {
-	mu     sync.Mutex
-	conn   *pgx.Conn               // to node 1
-	claims map[string][]*peerClaim // of node 2's writers, by table, in ticket order
+	mu   sync.Mutex
+	conn *pgx.Conn // to node 1
+	// claims holds the claims of the writers on the simulated node 2, by table and in ticket order.
+	claims map[string][]*peerClaim
 
 	stalledAt time.Time // when node 1 stopped applying changes; zero while it applies them
 	unapplied pgx.Batch // changes of node 2 that have not reached node 1 yet
