@@ -1,11 +1,13 @@
 package gc_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,8 +15,10 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
@@ -49,22 +53,49 @@ func killBeforeCommit(f *steptest.Fixture, o maintenance.Step) {
 	require.FileExists(f.T, cleanupRecord(f))
 }
 
+// expireWithoutSweep leaves what an expiration leaves if it is killed just after its commit.
+func expireWithoutSweep(f *steptest.Fixture, retainLast int) {
+	f.T.Helper()
+	f.Catalog.AfterCommit = func() { f.Catalog.FailingLoads = 1 }
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: retainLast})
+	require.ErrorIs(f.T, err, outcome.ErrPartial)
+	f.Catalog.AfterCommit = nil
+}
+
+// removeOldSnapshots removes all snapshots but the last, and deletes no file. The updates go into the same commit.
+func removeOldSnapshots(f *steptest.Fixture, updates ...table.Update) {
+	f.T.Helper()
+	ids := history.IDs(f.Load().Metadata().Snapshots())
+	f.CommitUpdates(append(updates, table.NewRemoveSnapshotsUpdate(ids[:len(ids)-1], false))...)
+}
+
+func writeCleanupRecord(f *steptest.Fixture, record string) {
+	f.T.Helper()
+	require.NoError(f.T, os.WriteFile(f.WriteOrphan(f.Load().Location(), "_compactor/cleanup.json", 0), []byte(record), 0o600))
+}
+
 func TestCleanup_LeavesKeptFiles(t *testing.T) {
 	t.Parallel()
 	keepFiles := func(f *steptest.Fixture) { mustExpire(f, maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true}) }
-	anotherTool := func(f *steptest.Fixture) {
-		ids := history.IDs(f.Load().Metadata().Snapshots())
-		f.CommitUpdates(table.NewRemoveSnapshotsUpdate(ids[:len(ids)-1], false))
-	}
+	anotherTool := func(f *steptest.Fixture) { removeOldSnapshots(f) }
 	unfinished := func(f *steptest.Fixture) {
 		o := steptest.WithDeleteLimit(maintenance.ExpireOptions{RetainLast: 2}, 1)
 		require.Positive(f.T, mustExpire(f, o).Expire.Files.Left)
+	}
+	rejected := func(f *steptest.Fixture) { // Each of two attempts records its intent.
+		tbl, cleanup := f.Load(), gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop())
+		for range 2 {
+			cleanup.Record(f.T.Context(), tbl, tbl.Metadata().Snapshots()[:4])
+		}
+		cleanup.Abandon()
+		cleanup.Close(f.T.Context(), tbl)
 	}
 	for name, steps := range map[string][]func(*steptest.Fixture){
 		"keep files":                               {keepFiles},
 		"another tool":                             {anotherTool},
 		"keep files after an unfinished cleanup":   {unfinished, keepFiles},
 		"another tool after an unfinished cleanup": {unfinished, anotherTool},
+		"another tool after a rejected commit":     {rejected, anotherTool},
 		"keep files after a kill":                  {func(f *steptest.Fixture) { killBeforeCommit(f, maintenance.ExpireOptions{RetainLast: 1}) }, keepFiles},
 		"another tool after a kill":                {func(f *steptest.Fixture) { killBeforeCommit(f, maintenance.ExpireOptions{RetainLast: 2}) }, anotherTool},
 	} {
@@ -106,12 +137,152 @@ func TestCleanup_ResumesUnconfirmedCommit(t *testing.T) {
 	t.Parallel()
 	f := steptest.New(t, steptest.Options{})
 	f.CreateExpirable(3)
-	f.Catalog.AfterCommit = func() { f.Catalog.FailingLoads = 1 }
-	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
-	require.ErrorIs(t, err, outcome.ErrPartial)
+	expireWithoutSweep(f, 1)
 
 	require.Equal(t, 2, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Resumed)
 	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+// The files of a lost tag must stay, so an unconfirmed commit is swept only if the log proves that it has lost none.
+func TestCleanup_DiscardsCommitThatMayHaveLostATag(t *testing.T) {
+	t.Parallel()
+	for name, hide := range map[string]func(f *steptest.Fixture, tagged string){
+		"the log shows the loss": func(*steptest.Fixture, string) {},
+		"the version with the tag is deleted": func(f *steptest.Fixture, tagged string) {
+			require.NoError(f.T, os.Remove(strings.TrimPrefix(tagged, "file://")))
+		},
+		"the log is too short": func(f *steptest.Fixture, _ string) {
+			f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1"}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			base := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
+			expiring, kept := base.Metadata().Snapshots()[:1], f.Files()
+			gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), base, expiring)
+			f.CommitUpdates(testSnapshot{id: expiring[0].SnapshotID}.tag(0))
+			tagged := f.Load().MetadataLocation()
+			removeOldSnapshots(f, dropTag())
+			hide(f, tagged)
+
+			require.Error(t, gc.CheckLostRefs(t.Context(), base, f.Load()), "the run that has committed must not sweep either")
+			mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
+			require.Equal(t, kept, f.Files())
+		})
+	}
+}
+
+// The catalog was restored from a backup after the commit, so the expired snapshot is live again.
+func TestCleanup_StopsIfExpiredSnapshotIsBack(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
+	kept := f.Files()
+	cleanup := gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop())
+	cleanup.Record(t.Context(), tbl, tbl.Metadata().Snapshots()[:1])
+	cleanup.Confirm(t.Context(), tbl)
+
+	_, err := cleanup.Sweep(t.Context())
+	require.ErrorContains(t, err, "in the table again")
+	mustExpire(f, maintenance.ExpireOptions{RetainLast: 2})
+	require.Equal(t, kept, f.Files(), "the next run discards the record")
+}
+
+// A killed run has left its intent. Unless that is withdrawn, a later run deletes the files that were to be kept.
+func TestCleanup_KeepFilesNeedsTheRecord(t *testing.T) {
+	t.Parallel()
+	isDown := false
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if isDown && strings.HasSuffix(c.Path, "/cleanup.json") {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	tbl := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
+	gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), tbl, tbl.Metadata().Snapshots()[:1])
+	files := f.Files()
+
+	isDown = true
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1, KeepFiles: true})
+	require.ErrorIs(t, err, storetest.ErrInjected)
+	f.RequireUnchanged(tbl, files)
+}
+
+// A file that a later expiration has kept must not be recorded as dead, to be deleted once its location is permitted.
+func TestCleanup_LeavesKeptFileOutsideTheLocation(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(1)
+	kept, dead := f.WriteOrphan(f.Dir, "landing/kept.parquet", 0), f.WriteOrphan(f.Dir, "landing/dead.parquet", 0)
+	f.CommitUnchecked(nil, dataFilesAt(t, kept, dead)...)
+	f.CommitUnchecked(dataFilesAt(t, dead))
+	f.CommitUnchecked(dataFilesAt(t, kept))
+	expireWithoutSweep(f, 2)
+	removeOldSnapshots(f)
+
+	mustExpire(f, maintenance.ExpireOptions{})
+	mustExpire(f, maintenance.ExpireOptions{Locations: []string{"file://" + f.Dir + "/landing"}})
+	require.FileExists(t, kept)
+	require.NoFileExists(t, dead)
+}
+
+// Each case has a reason to keep a file of an expired snapshot. A failed read must not hide that reason.
+func TestCleanup_FailedReadDeletesNoNeededFile(t *testing.T) {
+	t.Parallel()
+	for name, setup := range map[string]func(f *steptest.Fixture, file []iceberg.DataFile){
+		"a writer has added it again": func(f *steptest.Fixture, file []iceberg.DataFile) {
+			f.CommitUnchecked(file)
+			expireWithoutSweep(f, 1)
+			f.CommitUnchecked(nil, file...)
+		},
+		"a later expiration has kept it": func(f *steptest.Fixture, file []iceberg.DataFile) {
+			tabletest.AppendFiles(f.T, f.Load(), 1, 1)
+			f.CommitUnchecked(file)
+			expireWithoutSweep(f, 2)
+			removeOldSnapshots(f)
+		},
+		"another catalog may use it": func(f *steptest.Fixture, file []iceberg.DataFile) {
+			f.CommitUnchecked(file)
+			second := f.InSecondCatalog()
+			expireWithoutSweep(f, 1)
+			tabletest.AppendFiles(f.T, second.Load(), 1, 1)
+		},
+		"it is live, and the record is forged": func(f *steptest.Fixture, file []iceberg.DataFile) {
+			writeCleanupRecord(f, fmt.Sprintf(`[{"id":"a","table-uuid":%[1]q,"outside":[%[2]q]},
+				{"id":"b","table-uuid":%[1]q,"snapshots":[{"snapshot-id":1,"manifest-list":"/absent.avro"}],"statistics":[%[2]q]}]`,
+				f.Load().Metadata().TableUUID(), file[0].FilePath()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			reads, failing := 0, 0
+			f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+				if c.Op == storetest.Open {
+					reads++
+					if reads == failing {
+						return storetest.Fault{Err: storetest.ErrInjected}
+					}
+				}
+				return storetest.Fault{}
+			}).Wrap})
+			file := steptest.CurrentFiles(t, f.CreateWithFiles(1))
+			setup(f, file)
+			restore := f.Checkpoint()
+
+			// The last run has fewer reads than it takes to fail one.
+			for failing = 1; ; failing++ {
+				reads = 0
+				_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 10})
+				require.FileExists(t, strings.TrimPrefix(file[0].FilePath(), "file://"), "read %d failed", failing)
+				if reads < failing {
+					require.NoError(t, err)
+					return
+				}
+				restore()
+			}
+		})
+	}
 }
 
 func TestCleanup_WorksWithoutRecord(t *testing.T) {
@@ -141,9 +312,15 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 	export := f.WriteOrphan(tbl.Location(), "export.csv", 0)
 	require.NoError(t, os.Symlink("metadata", filepath.Dir(export)+"/link"))
 	linked := strings.Replace(tbl.CurrentSnapshot().ManifestList, "/metadata/", "/link/", 1)
+	uncommitted := f.WriteOrphan(tbl.Location(), "data/uncommitted.parquet", 0)
 	before := f.AllFiles()
 
-	forgeries := []string{"", "{", "[null]", "[{}]"}
+	forgeries := []string{
+		"", "{", "[null]", "[{}]",
+		// Only the other table knows whether it needs the file, and statistics expire only with a snapshot.
+		fmt.Sprintf(`[{"table-uuid":%q,"outside":[%q]}]`, other.Metadata().TableUUID(), uncommitted),
+		fmt.Sprintf(`[{"table-uuid":%q,"statistics":[%q]}]`, tbl.Metadata().TableUUID(), uncommitted),
+	}
 	for _, victim := range []string{tabletest.Files(t, tbl)[0], tbl.CurrentSnapshot().ManifestList, tbl.MetadataLocation(), other.CurrentSnapshot().ManifestList, export, linked} {
 		for _, format := range []string{`"manifest-list":%q}]`, `"manifests":[%q]}]`, `"manifest-list":"/absent.avro"}],"statistics":[%q]`} {
 			forgeries = append(forgeries, fmt.Sprintf(`[{"table-uuid":%q,"snapshots":[{"snapshot-id":1,`+format+`}]`, tbl.Metadata().TableUUID(), victim))
@@ -152,7 +329,7 @@ func TestCleanup_ForgedRecordDeletesNothing(t *testing.T) {
 	}
 	for _, forgery := range forgeries {
 		t.Log(forgery)
-		require.NoError(t, os.WriteFile(f.WriteOrphan(tbl.Location(), "_compactor/cleanup.json", 0), []byte(forgery), 0o600))
+		writeCleanupRecord(f, forgery)
 		mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
 		f.RequireDeleted(before)
 	}
@@ -207,19 +384,62 @@ func TestCleanup_ConcurrentExpirationIsNoFailure(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// unloadableTable is a catalog in which one table can be found, but not loaded.
+type unloadableTable struct {
+	*steptest.Catalog
+
+	ident table.Identifier
+}
+
+func (c unloadableTable) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, error) {
+	if slices.Equal(ident, c.ident) {
+		return nil, storetest.ErrInjected
+	}
+	return c.Catalog.LoadTable(ctx, ident)
+}
+
+// The table has imported the live files of a renamed table in the same location. While that table is unreadable, any
+// file may be one of them.
 func TestCleanup_KeepsFilesOfRenamedTable(t *testing.T) {
 	t.Parallel()
-	f := steptest.New(t, steptest.Options{})
-	old := f.CreateWithFiles(3)
-	rows := tabletest.Rows(t, old)
-	_, err := f.Catalog.Client().RenameTable(storetest.Context(t.Context(), f.Catalog.Store()), f.Ident, table.Identifier{"ns", "old"})
-	require.NoError(t, err)
-	require.Equal(t, old.Location(), f.CreateWithFiles(1).Location())
-	f.CommitUnchecked(nil, steptest.CurrentFiles(t, old)...)
-	f.RewriteAll()
+	for name, c := range map[string]struct{ failsLoad, failsRead bool }{
+		"readable":                        {},
+		"it cannot be loaded":             {failsLoad: true},
+		"its manifest list is unreadable": {failsRead: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var unreadable string
+			f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(call storetest.Call) storetest.Fault {
+				if call.Op == storetest.Open && call.Path == unreadable {
+					return storetest.Fault{Err: storetest.ErrInjected}
+				}
+				return storetest.Fault{}
+			}).Wrap})
+			old, oldName := f.CreateWithFiles(3), table.Identifier{"ns", "old"}
+			rows, imported := tabletest.Rows(t, old), steptest.CurrentFiles(t, old)
+			_, err := f.Catalog.Client().RenameTable(storetest.Context(t.Context(), f.Catalog.Store()), f.Ident, oldName)
+			require.NoError(t, err)
+			require.Equal(t, old.Location(), f.CreateWithFiles(1).Location())
+			f.CommitUnchecked(nil, imported...)
+			f.CommitUnchecked(imported)
+			if c.failsLoad {
+				f.Commit.Catalog = unloadableTable{f.Catalog, oldName}
+			}
+			if c.failsRead {
+				unreadable = old.CurrentSnapshot().ManifestList
+			}
 
-	require.Positive(t, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Files.Deleted)
-	require.Equal(t, rows, tabletest.Rows(t, old))
+			rep := mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
+			require.Equal(t, rows, tabletest.Rows(t, old))
+			if c.failsLoad || c.failsRead {
+				require.Zero(t, rep.Expire.Files.Deleted)
+				require.Contains(t, strings.Join(rep.Notes, " "), "read references of ns.old")
+			} else {
+				require.Positive(t, rep.Expire.Files.Deleted)
+			}
+		})
+	}
 }
 
 func TestCleanup_OrphanRemovalKeepsItsGracePeriod(t *testing.T) {

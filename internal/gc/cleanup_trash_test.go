@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -16,8 +17,10 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/runner"
+	"compactor/internal/step/expire"
 	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -225,6 +228,39 @@ func TestTrash_FullStore(t *testing.T) {
 		require.ErrorContains(t, err, "orphans.grace_period")
 		d.requireCounts(12, 0)
 	})
+}
+
+// Only a file that the trash can never hold may be deleted at once. The other files must remain restorable.
+func TestExpire_OneFileCannotBeCopied(t *testing.T) {
+	t.Parallel()
+	for cause, inPlace := range map[error]int{storetest.ErrInjected: 1, store.ErrArchived: 0} {
+		d := newDeadFiles(t, maintenance.ExpireOptions{}, fullSize)
+		d.fault = func(c storetest.Call) error {
+			if c.Op == storetest.Copy && strings.HasSuffix(c.Path, "00-dead.parquet") {
+				return cause
+			}
+			return nil
+		}
+		_, err := d.Apply(d.step)
+		require.Equal(t, inPlace > 0, err != nil, err)
+		d.requireCounts(inPlace, 11)
+	}
+}
+
+// Another table takes nine of the run's twelve deletes while this one looks up its files.
+func TestExpire_SharesTheDeleteLimit(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{}, 1)
+	budget := gc.NewBudget(12)
+	otherTable := sync.OnceFunc(func() { budget.Reserve(9) })
+	d.fault = func(c storetest.Call) error {
+		if isOnDeadFile(c, storetest.Stat) {
+			otherTable()
+		}
+		return nil
+	}
+	mustExpire(d.Fixture, steptest.Tuned(d.step, func(o *expire.Options) { o.Cleanup.Budget = budget }))
+	d.requireCounts(9, 3)
 }
 
 func TestExpire_MakesRoomForItsCommit(t *testing.T) {

@@ -34,7 +34,7 @@ func TestLoggedVersion_AllocationsDoNotGrowPerColumn(t *testing.T) {
 func TestLoggedVersion_RejectsCorruptFile(t *testing.T) {
 	for _, document := range []string{
 		``, `{}`, `{"format-version":1`, `{"format-version":2}`, `{"format-version":1,"table-uuid":"x"}`,
-		`{"format-version":1,"refs":{"v1":{"snapshot-id":7,"type":"tag"}}}`,
+		`{"format-version":1,"refs":{"v1":{"snapshot-id":7,"type":"tag"}}}`, `{"table-uuid":"9c12d441-03fe-4693-9a96-a0705ddf69c1"}`,
 	} {
 		require.Error(t, new(loggedVersion).decode([]byte(document)), document)
 	}
@@ -47,4 +47,15 @@ func TestLoggedVersion_ReadsFormatVersion1(t *testing.T) {
 
 	require.Equal(t, []table.Snapshot{{SnapshotID: 1<<53 + 1, TimestampMs: 5, ManifestLocations: []string{"m.avro"}}}, v.TableSnapshots())
 	require.Equal(t, int64(1<<53+1), v.refState().refs[table.MainBranch].SnapshotID)
+}
+
+// Main has no maximum age, so its disappearance is a loss however old its snapshot is.
+func TestLostRefs_MainNeverAgesOut(t *testing.T) {
+	var v loggedVersion
+	require.NoError(t, v.decode([]byte(`{"format-version":1,"properties":{"history.expire.max-ref-age-ms":"1"},"current-snapshot-id":7,
+		"snapshots":[{"snapshot-id":7,"timestamp-ms":5}],"refs":{"old":{"snapshot-id":7,"type":"tag"}}}`)))
+
+	lost := lostRefs(v.refState(), &refState{})
+	require.Len(t, lost, 1)
+	require.Equal(t, table.MainBranch, lost[0].name)
 }

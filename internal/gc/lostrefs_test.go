@@ -8,8 +8,11 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
+	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
 
@@ -131,4 +134,56 @@ func TestOrphans_TagLostWhileWaitingForClaim(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "tag audit")
 	f.RequireDeleted(before)
+}
+
+// The owner may have meant "forever". As an age, such a value would expire every tag.
+func TestExpire_KeepsTagIfMaxRefAgeIsNotPositive(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(1)
+	f.PointRef("audit", table.TagRef, table.MainBranch)
+	for _, age := range []string{"0", "-1"} {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{table.MaxRefAgeMsKey: age}))
+		_, err := f.Apply(maintenance.ExpireOptions{})
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.NotNil(t, f.Load().SnapshotByName("audit"))
+	}
+}
+
+// A failed request must not pass for a deleted file, which would hide the loss or make it look beyond recovery.
+func TestOrphans_FailedRequestHidesNoLostTag(t *testing.T) {
+	t.Parallel()
+	var unreadable string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Path == unreadable {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	lost := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1).Metadata().Snapshots()[0]
+	f.CommitUpdates(testSnapshot{id: lost.SnapshotID}.tag(0))
+	tagged := f.Load().MetadataLocation()
+	removeOldSnapshots(f, dropTag())
+	f.AgeAllFiles()
+	before := f.AllFiles()
+
+	for _, unreadable = range []string{tagged, lost.ManifestList} {
+		_, err := f.Apply(maintenance.OrphanOptions{})
+		require.ErrorIs(t, err, storetest.ErrInjected)
+		f.RequireDeleted(before)
+	}
+}
+
+// Another table's version says nothing about the refs that this table had at the time.
+func TestCheckLostRefs_RejectsVersionOfOtherTable(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	base, other := f.CreateTable(f.Ident), f.CreateTable(table.Identifier{"ns", "other"})
+	for _, value := range []string{"b", "c"} {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": value}))
+	}
+	require.NoError(t, gc.CheckLostRefs(t.Context(), base, f.Load()))
+
+	require.NoError(t, os.Rename(strings.TrimPrefix(other.MetadataLocation(), "file://"), f.LoggedVersions()[1]))
+	require.ErrorContains(t, gc.CheckLostRefs(t.Context(), base, f.Load()), "history is incomplete")
 }

@@ -3,9 +3,16 @@ package gc_test
 import (
 	"testing"
 
+	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -42,4 +49,35 @@ func TestExpire_KeepsFileAddedAgainAfterPreflight(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, rep.Expire.Files.ContentFiles)
 	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
+// A second attempt reuses what the first has read. It must not skip the retained manifest that the first failed to read.
+func TestCleanup_RereadsManifestAfterFailure(t *testing.T) {
+	t.Parallel()
+	var unreadable string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.Open && c.Path == unreadable {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	files := steptest.CurrentFiles(t, f.CreateWithFiles(2))
+	f.CommitUnchecked(files[:1])
+	tbl, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+	require.NoError(t, err)
+	expiring := tbl.Metadata().Snapshots()[:1]
+	meta, err := manifest.ModifiedMetadata(tbl, func(b *table.MetadataBuilder) error { return b.RemoveSnapshots(history.IDs(expiring), false) })
+	require.NoError(t, err)
+	simulated := table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), tbl.FS, nil)
+	cleanup := gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop())
+
+	unreadable = f.Victim().Files(checktest.IsData)[0].Manifest
+	_, err = cleanup.Predict(t.Context(), tbl, simulated, expiring)
+	require.ErrorIs(t, err, storetest.ErrInjected)
+
+	unreadable = ""
+	predicted, err := cleanup.Predict(t.Context(), tbl, simulated, expiring)
+	require.NoError(t, err)
+	require.Contains(t, predicted.Paths, files[0].FilePath())
+	require.NotContains(t, predicted.Paths, files[1].FilePath())
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -83,9 +84,11 @@ func TestCommit_DoesNotConfirmLocation(t *testing.T) {
 
 	f.RewriteAll()
 	require.Equal(t, own+"/metadata", tablepath.Parent(f.Load().MetadataLocation()))
-	_, err := f.Apply(maintenance.OrphanOptions{})
-	require.ErrorIs(t, err, outcome.ErrSkipped)
-	require.ErrorContains(t, err, "may belong to someone else")
+	for _, step := range []maintenance.Step{maintenance.OrphanOptions{}, maintenance.ExpireOptions{}} {
+		_, err := f.Apply(step)
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.ErrorContains(t, err, "may belong to someone else")
+	}
 	require.FileExists(t, foreign)
 }
 
@@ -130,4 +133,34 @@ func TestOrphans_KeepsFilesThatWereNotImported(t *testing.T) {
 	_, err := f.Apply(maintenance.OrphanOptions{IncludeOtherFiles: true})
 	require.NoError(t, err)
 	f.RequireDeleted(before, others...)
+}
+
+// The files that are dead under one name are live under the other.
+func TestExpire_KeepsFilesOfSecondName(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(1)
+	f.RegisterMetadata(table.Identifier{"ns", "alias"}, tbl.MetadataLocation())
+	f.CommitUnchecked(steptest.CurrentFiles(t, tbl))
+	before := f.AllFiles()
+
+	_, err := f.Apply(maintenance.ExpireOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	f.RequireDeleted(before)
+}
+
+// iceberg-go writes the files of the directory "a b" to "a%20b". Only the other table's manifests show that it does.
+func TestOrphans_KeepsFilesOfUnreadableLookalike(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tabletest.AppendFilesInOneCommit(t, f.CreateTable(f.Ident, icebergcatalog.WithLocation("file://"+f.Dir+"/a%20b")), 2, 1)
+	guest := f.CreateTable(table.Identifier{"ns", "guest"}, steptest.WithProps(table.WriteDataPathKey, "file://"+f.Dir+"/a b/data"))
+	tabletest.AppendFiles(t, guest, 1, 1)
+	f.AgeAllFiles()
+	before := f.AllFiles()
+	f.Commit.Catalog = unloadableTable{f.Catalog, guest.Identifier()}
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.ErrorContains(t, err, "read references of ns.guest")
+	f.RequireDeleted(before)
 }

@@ -12,12 +12,17 @@ import (
 	"testing"
 
 	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/catalog/ownership"
+	"compactor/internal/gc"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/step/expire"
+	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -283,4 +288,86 @@ func TestExpire_IncompleteCatalogResponse(t *testing.T) {
 	require.NoError(t, err)
 	require.Positive(t, rep.Expire.Files.Deleted)
 	require.Equal(t, f.ReachableFiles(), f.Files(), "the tagged snapshot's files are kept")
+}
+
+// newOwnerOf returns the ownership checker of f's table, for tests that call package gc directly.
+func newOwnerOf(f *steptest.Fixture) *ownership.Checker {
+	return ownership.NewChecker(ownership.Options{Catalog: f.Catalog}, func(ctx context.Context) (*table.Table, error) {
+		return f.Catalog.LoadTable(ctx, f.Ident)
+	})
+}
+
+// withDeletesDisabled returns tbl as loaded from a catalog that sets s3.delete-enabled=false.
+func withDeletesDisabled(f *steptest.Fixture, tbl *table.Table) *table.Table {
+	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (icebergio.IO, error) {
+		return f.Catalog.Store().FS(ctx, map[string]string{store.PropDeleteEnabled: "false"}), nil
+	}, nil)
+}
+
+// dataFilesAt describes existing local files as data files, whatever they contain.
+func dataFilesAt(t *testing.T, paths ...string) (files []iceberg.DataFile) {
+	t.Helper()
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		require.NoError(t, err)
+		b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, "file://"+path, iceberg.ParquetFile, nil, nil, nil, 1, info.Size())
+		require.NoError(t, err)
+		files = append(files, b.Build())
+	}
+	return files
+}
+
+// Only the catalog may delete files, including those that an earlier run has left.
+func TestExpire_DeletesNothingIfTheCatalogForbidsIt(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateExpirable(3)
+	expireWithoutSweep(f, 2)
+	before := f.AllFiles()
+	f.Catalog.AfterLoad = func(tbl *table.Table) *table.Table { return withDeletesDisabled(f, tbl) }
+
+	rep := mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
+	require.Len(t, rep.Expire.Snapshots, 1)
+	require.Zero(t, rep.Expire.Resumed)
+	require.Positive(t, rep.Expire.Files.Left)
+	f.RequireDeleted(before)
+}
+
+// An expired snapshot can name any file as its data file or its statistics file.
+func TestExpire_KeepsLiveMetadataThatExpiredSnapshotsName(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(1)
+	setStatistics := func(snapshot int64, path string) {
+		f.CommitUpdates(table.NewSetStatisticsUpdate(table.StatisticsFile{
+			SnapshotID: snapshot, StatisticsPath: "file://" + path, FileSizeInBytes: 5, BlobMetadata: []table.BlobMetadata{},
+		}))
+	}
+	shared := f.WriteOrphan(tbl.Location(), "metadata/shared.stats", 0)
+	live := []string{shared, f.LoggedVersions()[0], f.WriteOrphan(tbl.Location(), "_compactor/imported.json", 0)}
+	dead := f.WriteOrphan(tbl.Location(), "data/dead.parquet", 0)
+	entries := dataFilesAt(t, append(live, dead)...)
+	f.CommitUnchecked(nil, entries...)
+	f.CommitUnchecked(entries)
+	ids, headList := history.IDs(f.Load().Metadata().Snapshots()), strings.TrimPrefix(f.Load().CurrentSnapshot().ManifestList, "file://")
+	for i, path := range []string{headList, shared, shared} {
+		setStatistics(ids[i], path)
+	}
+
+	mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
+	require.Subset(t, f.AllFiles(), append(live, headList))
+	require.NoFileExists(t, dead)
+}
+
+// Only the older snapshot still references the manifests that the head's manifest list has lost.
+func TestAuditHeads_RejectsListThatLostManifests(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	older := *f.CreateWithFiles(1).CurrentSnapshot()
+	tbl := tabletest.AppendFiles(t, f.Load(), 1, 1)
+	require.NoError(t, gc.AuditHeads(t.Context(), tbl, []table.Snapshot{older}))
+
+	victim := f.Victim()
+	victim.Write(tbl.CurrentSnapshot().ManifestList, victim.Read(older.ManifestList))
+	require.ErrorIs(t, gc.AuditHeads(t.Context(), tbl, []table.Snapshot{older}), outcome.ErrIntegrity)
 }
