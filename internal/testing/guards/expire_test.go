@@ -121,4 +121,18 @@ var expireGuards = []guard{
 		replacement: "err == nil",
 		test:        "TestCleanup_ForgedRecordDeletesNothing",
 	},
+	{
+		name:        "expired files are kept while a table in the same location is unreadable",
+		file:        "internal/gc/sweep.go",
+		snippet:     "return isUsed || err != nil",
+		replacement: "return isUsed",
+		test:        "TestCleanup_KeepsFilesOfRenamedTable",
+	},
+	{
+		name:        "an old metadata file is deleted only if it belongs to the table",
+		file:        "internal/gc/oldmetadata.go",
+		snippet:     " || !doc.BelongsTo(base)",
+		replacement: "",
+		test:        "TestDeleteOldMetadata_KeepsOtherFilesInTheLog",
+	},
 }
