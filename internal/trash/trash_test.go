@@ -2,7 +2,9 @@ package trash_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -238,4 +241,156 @@ func TestTrash_KeepsFileOfTableThatWasFoundLater(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, f.TrashOrphans().Trash.Purged)
 	require.Len(t, tabletest.Rows(t, guest), 2)
+}
+
+// unlimitedBudget allows any number of deletes.
+type unlimitedBudget struct{}
+
+func (unlimitedBudget) Reserve(n int) int { return n }
+func (unlimitedBudget) IsExhausted() bool { return false }
+
+func unreferenced(string) (bool, error) { return false, nil }
+
+const oldRun = "20200101T000000Z-000aaaaa_1h0m0s"
+
+func TestPurge_KeepsWhatCompactorDidNotWrite(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	dir := b.trash.Dir() + "/"
+	due := b.put(dir + oldRun + "/table/a.trashed")
+	foreign := []string{
+		b.put(dir + oldRun + "/table/notes.txt"),
+		b.put(dir + oldRun + "/backup/a.trashed"),
+		b.put(dir + "backup/table/a.trashed"),
+		b.put(dir + "backup-kept_1h/table/a.trashed"),
+	}
+
+	// A store that resolves dot segments would delete an object of the neighbor.
+	escaping := b.put(dir + oldRun + "/table/escaping")
+	b.describe = func(o *store.Object) {
+		if o.Path == escaping {
+			o.Path = dir + oldRun + "/table/../../../../../neighbor/a.trashed"
+		}
+	}
+	foreign = append(foreign, b.put("s3://bucket/neighbor/a.trashed"))
+
+	_, err := b.trash.Purge(t.Context(), trash.PurgeOptions{All: true, Budget: unlimitedBudget{}, IsReferenced: unreferenced})
+	require.NoError(t, err)
+	require.NoFileExists(t, b.local(due))
+	for _, path := range foreign {
+		require.FileExists(t, b.local(path))
+	}
+}
+
+// Each object may be the only way back to a file, so it stays until it is known to be both due and unneeded.
+func TestPurge_KeepsObjectInDoubt(t *testing.T) {
+	t.Parallel()
+	referenced := func(string) (bool, error) { return true, nil }
+	for name, c := range map[string]struct {
+		isReferenced func(string) (bool, error)
+		describe     func(*store.Object)
+		failing      storetest.Op
+		isPurged     bool
+	}{
+		"no doubt":                  {isReferenced: unreferenced, isPurged: true},
+		"unknown age":               {isReferenced: unreferenced, describe: func(o *store.Object) { o.ModTime = time.Time{} }},
+		"the list cannot be read":   {isReferenced: unreferenced, failing: storetest.Open},
+		"the table cannot be read":  {isReferenced: func(string) (bool, error) { return false, storetest.ErrInjected }},
+		"a live file is missing":    {isReferenced: referenced},
+		"a live file may be absent": {isReferenced: referenced, failing: storetest.Stat},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBucket(t)
+			list := b.local(b.put(b.trash.Dir() + "/" + oldRun + "/versions/a.json"))
+			require.NoError(t, os.WriteFile(list, []byte(`[{"path": "s3://bucket/table/data/a", "version_id": "1"}]`), 0o600))
+			require.NoError(t, os.Chtimes(list, time.Time{}, time.Now().Add(-steptest.TenDays)))
+			b.describe = c.describe
+			b.fail = func(call storetest.Call) bool { return call.Op == c.failing }
+
+			_, err := b.trash.Purge(t.Context(), trash.PurgeOptions{Budget: unlimitedBudget{}, IsReferenced: c.isReferenced})
+			_, statErr := os.Stat(list)
+			require.Equal(t, c.isPurged, os.IsNotExist(statErr), "%v", err)
+		})
+	}
+}
+
+// A file either stays in place, or can be restored.
+func TestMove_DeletesOnlyWhatCanBeRestored(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change func(*bucket)
+		isKept bool
+	}{
+		"the bucket keeps a version":       {change: func(*bucket) {}},
+		"the object has no version":        {change: func(b *bucket) { b.describe = func(o *store.Object) { o.VersionID = "" } }},
+		"the version is too large to copy": {change: func(b *bucket) { b.describe = func(o *store.Object) { o.Size = store.MaxVersionCopySize + 1 } }},
+		"versions may not be read":         {change: func(b *bucket) { b.deniesVersions = true }},
+		"the object is archived":           {isKept: true, change: func(b *bucket) { b.describe = func(o *store.Object) { o.IsArchived = true } }},
+		"the version cannot be recorded": {isKept: true, change: func(b *bucket) {
+			b.fail = func(c storetest.Call) bool { return c.Op == storetest.Create && strings.Contains(c.Path, "/versions/") }
+		}},
+		"the trash cannot be listed": {isKept: true, change: func(b *bucket) {
+			b.fail = func(c storetest.Call) bool { return c.Op == storetest.List }
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBucket(t)
+			paths := []string{b.put("s3://bucket/table/data/a"), b.put("s3://bucket/outside/data/b")}
+			c.change(b)
+
+			failures := b.trash.Move(t.Context(), paths, time.Hour)
+			if c.isKept {
+				require.Len(t, failures, len(paths))
+			} else {
+				require.Empty(t, failures)
+				found, err := b.trash.Find(t.Context(), paths)
+				require.NoError(t, err)
+				for _, path := range paths {
+					require.NoFileExists(t, b.local(path))
+					require.NoError(t, b.trash.Restore(t.Context(), found[path]))
+				}
+			}
+			for _, path := range paths {
+				content, err := os.ReadFile(b.local(path))
+				require.NoError(t, err)
+				require.Equal(t, path, string(content))
+			}
+		})
+	}
+}
+
+// A repair restores what Find returns, and may drop the rows of a file that Find reports as absent.
+func TestFind_ReturnsNewestCopyOrAnError(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	const path, newest = "s3://bucket/table/data/a", "20200103T000000Z-a"
+	for _, run := range []string{"20200101T000000Z-a", newest, "20200102T000000Z-a"} {
+		b.put(b.trash.Dir() + "/" + run + "/table/data/a.trashed")
+	}
+	b.put(b.trash.Dir() + "/20200102T000000Z-a/versions/corrupt.json")
+
+	for _, b.isReversed = range []bool{false, true} {
+		found, err := b.trash.Find(t.Context(), []string{path})
+		require.ErrorContains(t, err, "corrupt.json")
+		require.Equal(t, newest, found[path].Run)
+	}
+
+	b.fail = func(c storetest.Call) bool { return c.Op == storetest.List }
+	_, err := b.trash.Find(t.Context(), []string{path})
+	require.ErrorIs(t, err, storetest.ErrInjected)
+}
+
+// An expiration deletes files for good if no trash is possible, so a problem that may pass must not count as that.
+func TestProbe_OnlyLastingDenialRulesOutTheTrash(t *testing.T) {
+	t.Parallel()
+	expiredCredentials := &store.Error{Kind: fs.ErrPermission, Err: storetest.ErrInjected, StoreWide: true}
+	for cause, isUnavailable := range map[error]bool{fs.ErrPermission: true, expiredCredentials: false, storetest.ErrInjected: false} {
+		b := newBucket(t)
+		b.failure = cause
+		b.fail = func(storetest.Call) bool { return true }
+
+		err := b.trash.Probe(t.Context(), false)
+		require.ErrorIs(t, err, cause)
+		require.Equal(t, isUnavailable, errors.Is(err, trash.ErrUnavailable), err)
+	}
 }
