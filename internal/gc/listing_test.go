@@ -3,13 +3,17 @@ package gc_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/apache/iceberg-go"
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
+	"compactor/internal/store"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
@@ -73,4 +77,96 @@ func TestOrphans_ConcurrentExpiration(t *testing.T) {
 	require.Nil(t, expire)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.NoFileExists(t, orphan)
+}
+
+// commitDataFileAt commits a data file under exactly the given path, which need not exist.
+func commitDataFileAt(f *steptest.Fixture, path string) {
+	f.T.Helper()
+	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentData, path, iceberg.ParquetFile, nil, nil, nil, 1, 5)
+	require.NoError(f.T, err)
+	f.CommitUnchecked(nil, b.Build())
+}
+
+// The table's readers may find a file under a path that differs from the one in the listing.
+func TestOrphans_KeepsFileReferencedUnderAnotherSpelling(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(1).Location()
+	f.WriteOrphan(location, "data/a b.parquet", steptest.TenDays)
+	commitDataFileAt(f, location+"/data/a%20b.parquet")
+	orphan := f.WriteOrphan(location, "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan)
+
+	// If the store itself has a second name, no comparison of paths can be trusted.
+	commitDataFileAt(f, "hdfs://mount"+f.WriteOrphan(location, "data/mounted.parquet", steptest.TenDays))
+	f.WriteOrphan(location, "data/stray.parquet", steptest.TenDays)
+	before = f.AllFiles()
+
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.ErrorContains(t, err, "another name of the object store")
+	f.RequireDeleted(before)
+}
+
+// A store that ignores case, for example, can list a live file under a name that makes it look like an orphan.
+func TestOrphans_SkipsTableWhoseLiveFilesAreListedUnderOtherNames(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		extensions []string
+		reason     string
+	}{
+		"data files":               {[]string{".parquet"}, "listed under another name"},
+		"data files and manifests": {[]string{".parquet", ".avro"}, "the location is wrong"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+				return listEditingBackend{b, func(o *store.Object) {
+					if ext := filepath.Ext(o.Path); slices.Contains(c.extensions, ext) {
+						o.Path = strings.TrimSuffix(o.Path, ext) + strings.ToUpper(ext)
+					}
+				}}
+			}})
+			f.CreateWithFiles(1)
+			f.AgeAllFiles()
+
+			rep, err := f.Apply(maintenance.OrphanOptions{})
+			require.ErrorIs(t, err, outcome.ErrSkipped)
+			require.ErrorContains(t, err, c.reason)
+			require.Zero(t, rep.Orphans.Deleted)
+		})
+	}
+}
+
+// Hidden directories hold the unfinished work of other tools. Only those of a partition field belong to the table.
+func TestOrphans_KeepsHiddenDirectories(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "_s", Transform: iceberg.IdentityTransform{}})
+	location := f.CreateTable(f.Ident, icebergcatalog.WithPartitionSpec(&spec)).Location()
+	orphan := f.WriteOrphan(location, "data/_s=a/stray.parquet", steptest.TenDays)
+	f.WriteOrphan(location, "data/_staging/a.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	for _, locations := range [][]string{nil, {location + "/data/_staging"}} {
+		_, err := f.Apply(maintenance.OrphanOptions{Locations: locations})
+		require.NoError(t, err)
+		f.RequireDeleted(before, orphan)
+	}
+}
+
+// Some stores represent a directory by an object whose name ends with a slash. The directory may hold live files.
+func TestOrphans_KeepsDirectoryMarkers(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return listEditingBackend{b, func(o *store.Object) { o.Path = strings.TrimSuffix(o.Path, "marker") }}
+	}})
+	f.WriteOrphan(f.CreateTable(f.Ident).Location(), "data/marker", steptest.TenDays)
+
+	rep, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{IncludeOtherFiles: true}, true))
+	require.NoError(t, err)
+	require.Zero(t, rep.Orphans.Found)
 }

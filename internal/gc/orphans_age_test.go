@@ -9,9 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/pkg/maintenance"
 )
@@ -88,4 +90,24 @@ func TestOrphans_AgeUsesStoreClock(t *testing.T) {
 			f.RequireDeleted(before)
 		})
 	}
+}
+
+// The cutoff holds however long the run takes, although the age that was derived from it does not.
+func TestOrphans_KeepsFilesAndUploadsAfterCutoff(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateTable(f.Ident)
+	files, err := tableio.Open(t.Context(), tbl)
+	require.NoError(t, err)
+	upload, err := files.CreateWriter(tbl.Location() + "/data/upload.parquet")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, upload.Abort()) })
+	f.AgeAllFiles()
+	f.WriteOrphan(tbl.Location(), "data/newer.parquet", steptest.TenDays)
+	older := f.WriteOrphan(tbl.Location(), "data/older.parquet", 3*steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err = f.Apply(steptest.Tuned(maintenance.OrphanOptions{}, func(o *gc.OrphanOptions) { o.Cutoff = time.Now().Add(-2 * steptest.TenDays) }))
+	require.NoError(t, err)
+	f.RequireDeleted(before, older)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -84,6 +85,13 @@ func TestOrphans_InvalidLocations(t *testing.T) {
 		require.ErrorIs(t, err, outcome.ErrSkipped, l)
 		require.Equal(t, outcome.Skipped, rep.Status, l)
 		f.RequireDeleted(before)
+	}
+
+	// A whole store holds the files of others, even if the table declares it as its write path.
+	for _, l := range []string{"hdfs://host", "/"} {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: l}))
+		_, err := f.Apply(maintenance.OrphanOptions{Locations: []string{l}})
+		require.ErrorContains(t, err, "is a whole store", l)
 	}
 }
 
@@ -200,4 +208,24 @@ func TestOrphans_KeepsFilesBehindSymlink(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "under another name")
 	f.RequireDeleted(before)
+}
+
+// A reader without a catalog may follow a version hint in any directory, such as the table's earlier metadata directory.
+func TestOrphans_SkipsTableWithVersionHintElsewhere(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(1)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteMetadataPathKey: tbl.Location() + "/earlier"}))
+	hinted := filepath.Base(f.Load().MetadataLocation())
+	f.CommitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteMetadataPathKey}))
+	hint := f.WriteOrphan(tbl.Location(), "earlier/version-hint.text", 0)
+	require.NoError(t, os.WriteFile(hint, []byte(hinted), 0o600))
+	orphan := f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.FileExists(t, orphan)
+
+	require.NoError(t, os.Remove(hint))
+	require.Equal(t, 1, f.TrashOrphans().Deleted)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,11 +13,13 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/store"
 	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -120,6 +123,14 @@ func TestOrphans_RatioLimit(t *testing.T) {
 	rep, err = f.Apply(maintenance.OrphanOptions{})
 	require.ErrorIs(t, err, outcome.ErrSkipped)
 	require.Contains(t, rep.Reason, "exceeds the ratio limit")
+	f.RequireDeleted(before)
+
+	// An explicit limit applies with the trash too, and the files that are already there do not lower the ratio.
+	for i := range 100 {
+		f.WriteOrphan(tbl.Location(), fmt.Sprintf("_compactor/trash/run/table/%d.trashed", i), 0)
+	}
+	_, err = f.Apply(maintenance.OrphanOptions{MaxRatio: 0.5, GracePeriod: time.Hour})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
 	f.RequireDeleted(before)
 
 	rep, err = f.Apply(maintenance.OrphanOptions{MaxRatio: 0.99})
@@ -274,4 +285,132 @@ func TestOrphans_DeletesUnfinishedLocalWrites(t *testing.T) {
 	f.RequireDeleted(before)
 	f.TrashOrphans()
 	f.RequireDeleted(before, abandoned)
+}
+
+// An old version is deleted only from the table's own metadata directory, and only if it is known to be old.
+func TestOrphans_KeepsOldMetadataThatMayBeWanted(t *testing.T) {
+	t.Parallel()
+	var undated string
+	f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return listEditingBackend{b, func(o *store.Object) {
+			if o.Path == "file://"+undated {
+				o.ModTime = time.Time{}
+			}
+		}}
+	}})
+	location := f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1")).Location()
+	for i := range 5 {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"n": strconv.Itoa(i)}))
+	}
+	old := f.StoredVersions()
+	undated = old[0]
+	require.NoError(t, os.Rename(old[1], f.WriteOrphan(location, "backup/"+filepath.Base(old[1]), 0)))
+	require.NoError(t, os.Rename(old[2], f.WriteOrphan(location, "metadata/."+filepath.Base(old[2]), 0)))
+	f.AgeAllFiles()
+	before := f.AllFiles()
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before, old[3])
+}
+
+// Only the directories that the operator has named for orphan removal are cleaned.
+func TestOrphans_KeepsOldMetadataOutsideListedDirectories(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	elsewhere := "file://" + f.Dir + "/elsewhere"
+	location := f.CreateTable(f.Ident, steptest.WithProps("write.metadata.previous-versions-max", "1", table.WriteMetadataPathKey, elsewhere)).Location()
+	f.Settings["defaults.expire.locations"] = location + "," + elsewhere
+	for i := range 2 {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"n": strconv.Itoa(i)}))
+	}
+	oldest := f.StoredVersions()[0]
+	f.AgeAllFiles()
+	orphan := f.WriteOrphan(location, "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan)
+
+	_, err = f.Apply(maintenance.OrphanOptions{Locations: []string{elsewhere}})
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan, oldest)
+}
+
+// In format version 1, a snapshot may name its manifests itself, so that no manifest list tells it from the others.
+func TestOrphans_KeepsFilesOfSnapshotsWithoutManifestList(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := tabletest.AppendFiles(t, f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, "1")), 2, 1)
+	storage, err := tbl.FS(t.Context())
+	require.NoError(t, err)
+	var lists []string
+	f.EditMetadata(func(meta map[string]any) {
+		for i, s := range tbl.Metadata().Snapshots() {
+			manifests, err := s.Manifests(storage)
+			require.NoError(t, err)
+			var paths []string
+			for _, m := range manifests {
+				paths = append(paths, m.FilePath())
+			}
+			stored := meta["snapshots"].([]any)[i].(map[string]any)
+			stored["manifests"] = paths
+			delete(stored, "manifest-list")
+			lists = append(lists, strings.TrimPrefix(s.ManifestList, "file://"))
+		}
+	})
+	f.AgeAllFiles()
+	before := f.AllFiles()
+
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before, lists...)
+}
+
+// If the entry of a data file is lost, the delete file that refers to it is the only sign that its rows are wanted.
+func TestOrphans_KeepsDataFileThatADeleteFileRefersTo(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(1).Location()
+	target := f.WriteOrphan(location, "data/target.parquet", steptest.TenDays)
+	deletes := f.WriteOrphan(location, "data/deletes.parquet", steptest.TenDays)
+	orphan := f.WriteOrphan(location, "data/stray.parquet", steptest.TenDays)
+	b, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentPosDeletes, "file://"+deletes, iceberg.ParquetFile, nil, nil, nil, 1, 5)
+	require.NoError(t, err)
+	f.CommitUnchecked(nil, b.ReferencedDataFile("file://"+target).Build())
+	before := f.AllFiles()
+
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan)
+}
+
+// A catalog's response and the metadata file may each omit what the other has.
+func TestOrphans_KeepsFilesThatOnlyOneSourceLists(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(1)
+	statistics := func(name string) []any {
+		return []any{map[string]any{
+			"snapshot-id": tbl.CurrentSnapshot().SnapshotID, "statistics-path": f.WriteOrphan(tbl.Location(), "metadata/"+name, steptest.TenDays),
+			"file-size-in-bytes": 5, "file-footer-size-in-bytes": 1, "blob-metadata": []any{},
+		}}
+	}
+	listOnly := func(source string) {
+		f.EditMetadata(func(meta map[string]any) {
+			meta["statistics"], meta["partition-statistics"] = statistics(source+".puffin"), statistics(source+".parquet")
+		})
+	}
+	listOnly("response")
+	incomplete := f.Load()
+	stored := tabletest.AppendFiles(t, incomplete, 2, 1)
+	listOnly("file")
+	response := table.New(f.Ident, incomplete.Metadata(), stored.MetadataLocation(), stored.FS, nil)
+	f.AgeAllFiles()
+	f.WriteOrphan(tbl.Location(), "data/stray.parquet", steptest.TenDays)
+
+	plan := gc.NewOrphans(newOrphansChecker(f), gc.OrphanOptions{OlderThan: gc.MinOrphanAge}, zerolog.Nop())
+	require.NoError(t, plan.Find(t.Context(), response))
+	require.Equal(t, 1, plan.Remaining())
 }
