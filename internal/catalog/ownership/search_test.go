@@ -2,6 +2,7 @@ package ownership_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -10,13 +11,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/apache/iceberg-go/catalog/rest"
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/backoff"
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/tablename"
@@ -51,6 +56,7 @@ func TestCatalogSearch_SecondNameHoldsTheTrash(t *testing.T) {
 	for name, failing := range map[string]otherTablesFail{
 		"load times out":         {loadErr: context.DeadlineExceeded},
 		"load is unavailable":    {loadErr: rest.ErrServiceUnavailable},
+		"storage times out":      {loadErr: &fs.PathError{Op: "open", Path: "file:///t/metadata/v1.metadata.json", Err: context.DeadlineExceeded}},
 		"listing is unavailable": {walkErr: rest.ErrServiceUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -150,4 +156,187 @@ func TestCatalogSearch_OutageStopsDiscard(t *testing.T) {
 	_, err := f.Apply(maintenance.RepairOptions{DiscardCommits: []string{ahead}})
 	require.ErrorContains(t, err, "other.alias is unavailable")
 	require.Empty(t, f.TrashFiles())
+}
+
+// fakeCatalog lists any number of unrelated tables, followed by one that matters.
+type fakeCatalog struct {
+	names []string
+	other *table.Table
+
+	walkErr, loadErr, entryErr error // loadErr does not apply to headers.
+	beforeHeader               func(ctx context.Context)
+}
+
+func numbered(format string, n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf(format, i))
+	}
+	return names
+}
+
+func (*fakeCatalog) IsMetastore() bool { return false }
+
+func (c *fakeCatalog) EntryID(_ context.Context, ident table.Identifier) (string, error) {
+	if c.entryErr != nil {
+		return "", c.entryErr
+	}
+	return tablename.String(ident), nil
+}
+
+func (c *fakeCatalog) LoadTable(context.Context, table.Identifier) (*table.Table, error) {
+	return c.other, c.loadErr
+}
+
+func (c *fakeCatalog) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
+	if c.beforeHeader != nil {
+		c.beforeHeader(ctx)
+	}
+	if slices.Equal(ident, c.other.Identifier()) {
+		return metadatafile.HeaderOf(c.other), ctx.Err()
+	}
+	return &metadatafile.Header{Location: "s3://b/" + tablename.String(ident)}, ctx.Err()
+}
+
+func (c *fakeCatalog) ListTables(ctx context.Context, namespace table.Identifier) iter.Seq2[table.Identifier, error] {
+	return c.list(ctx.Err(), func(other table.Identifier) bool { return slices.Equal(other, namespace) })
+}
+
+func (c *fakeCatalog) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
+	return c.list(cmp.Or(ctx.Err(), c.walkErr), within)
+}
+
+func (c *fakeCatalog) list(err error, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
+	return func(yield func(table.Identifier, error) bool) {
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		names := slices.Clone(c.names)
+		if c.other != nil {
+			names = append(names, tablename.Of(c.other))
+		}
+		isWithin := map[string]bool{}
+		for _, name := range names {
+			ident := strings.Split(name, ".")
+			if _, asked := isWithin[ident[0]]; !asked {
+				isWithin[ident[0]] = within(ident[:1])
+			}
+			if isWithin[ident[0]] && !yield(ident, nil) {
+				return
+			}
+		}
+	}
+}
+
+// If a search misses the second name of ns.events, a step deletes files that the other entry needs.
+func TestIndex_FindsSecondName(t *testing.T) {
+	t.Parallel()
+	l, same := newLake(t), committed(1, "a")
+	copied := same.storedAs("u/metadata/00001-a.metadata.json").locatedIn("u")
+	moved := committed(2, "b", same).storedAs("u/metadata/00002-b.metadata.json").locatedIn("u")
+	own, far := l.table("ns.events", same), l.table("zz.zz", same)
+	siblings, namespaces := numbered("ns.a%d", 300), numbered("a%d.t", 100)
+
+	search := func(t *testing.T, idx *ownership.Index, cat *fakeCatalog, tbl *table.Table, scope ownership.Scope) *ownership.Neighbors {
+		t.Helper()
+		found, err := idx.Search(t.Context(), cat, tbl, scope)
+		require.NoError(t, err)
+		return found
+	}
+
+	for name, cat := range map[string]*fakeCatalog{
+		"the last of 150 tables":                   {names: numbered("aa.a%d", 150), other: far},
+		"a longer name in a large namespace":       {names: siblings, other: l.table("ns.events_old", same)},
+		"a shorter name in a large namespace":      {names: siblings, other: l.table("ns.event", same)},
+		"the same name in another namespace":       {names: siblings, other: l.table("zz.events", same)},
+		"a sibling in a large catalog":             {names: numbered("aa.events%d", 300), other: l.table("ns.zz", same)},
+		"moved, with its history still here":       {other: l.table("ns.zz", moved)},
+		"moved, and unavailable for a closer look": {other: l.table("ns.zz", moved), loadErr: rest.ErrServiceUnavailable},
+		"forbidden for a closer look":              {other: far, loadErr: rest.ErrForbidden},
+		"not known to be a link":                   {other: far, entryErr: rest.ErrServiceUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Equal(t, tablename.Of(cat.other), search(t, &ownership.Index{}, cat, own, ownership.Nearest).SecondName)
+		})
+	}
+
+	t.Run("a copy that shares no files is none", func(t *testing.T) {
+		require.Empty(t, search(t, &ownership.Index{}, &fakeCatalog{other: l.table("ns.zz", copied)}, own, ownership.Nearest).SecondName)
+	})
+
+	t.Run("without a UUID", func(t *testing.T) {
+		v := same.with(object{"table-uuid": nil})
+		require.Equal(t, "ns.zz", search(t, &ownership.Index{}, &fakeCatalog{other: l.table("ns.zz", v)}, l.table("ns.events", v), ownership.Nearest).SecondName)
+	})
+
+	t.Run("beyond the limits", func(t *testing.T) {
+		for _, names := range [][]string{siblings, namespaces} {
+			idx, cat := &ownership.Index{}, &fakeCatalog{names: names, other: far}
+			require.NotEmpty(t, search(t, idx, cat, own, ownership.Nearest).Gaps)
+			require.Equal(t, "zz.zz", search(t, idx, cat, own, ownership.Complete).SecondName)
+		}
+	})
+
+	t.Run("beyond the limits, but loaded earlier in the run", func(t *testing.T) {
+		idx := &ownership.Index{}
+		idx.Add(far)
+		require.Equal(t, "zz.zz", search(t, idx, &fakeCatalog{names: siblings, other: far}, own, ownership.Nearest).SecondName)
+	})
+
+	t.Run("beyond the time limit", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			cat := &fakeCatalog{names: siblings, other: far, beforeHeader: func(ctx context.Context) { _ = backoff.Wait(ctx, time.Second) }}
+			require.Equal(t, "zz.zz", search(t, &ownership.Index{}, cat, own, ownership.Complete).SecondName)
+		})
+	})
+
+	t.Run("namespaces may not be listed", func(t *testing.T) {
+		idx, cat := &ownership.Index{}, &fakeCatalog{other: l.table("ns.zz", same), walkErr: rest.ErrForbidden}
+		search(t, idx, cat, l.table("earlier.t", copied), ownership.Nearest)
+		require.Equal(t, "ns.zz", search(t, idx, cat, own, ownership.Nearest).SecondName)
+	})
+
+	// The index outlives the step whose time ran out.
+	for name, whileListing := range map[string]bool{"after a canceled listing": true, "after a canceled load": false} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if whileListing {
+				cancel()
+			}
+			idx, cat := &ownership.Index{}, &fakeCatalog{other: far, beforeHeader: func(context.Context) { cancel() }}
+			_, err := idx.Search(ctx, cat, own, ownership.Nearest)
+			require.ErrorIs(t, err, context.Canceled)
+			require.Equal(t, "zz.zz", search(t, idx, cat, own, ownership.Nearest).SecondName)
+		})
+	}
+}
+
+// Only the table itself, under another name, is no guest. The files of any other table must be kept.
+func TestNeighbors_GuestsThatResembleTheTable(t *testing.T) {
+	t.Parallel()
+	l, v := newLake(t), committed(1, "a")
+	withoutUUID := v.with(object{"table-uuid": nil})
+	for name, c := range map[string]struct{ own, guest version }{
+		"the same UUID in another location":  {v, v.locatedIn("u").withPath(table.WriteDataPathKey, "t/data")},
+		"the same location without any UUID": {withoutUUID, withoutUUID},
+	} {
+		own := l.table("ns.events", c.own)
+		found, err := new(ownership.Index).Search(t.Context(), &fakeCatalog{other: l.table("ns.guest", c.guest)}, own, ownership.Nearest)
+		require.NoError(t, err)
+		require.NotEmpty(t, found.Guests(own, []string{own.Location()}), name)
+	}
+}
+
+// The operator would be advised to permit deletes in a directory that has no owner.
+func TestOwnerOf_WritePathOfAnotherTable(t *testing.T) {
+	t.Parallel()
+	l := newLake(t)
+	own, other := l.table("ns.events", committed(1, "a")), committed(1, "b").with(otherUUID).locatedIn("u").withPath(table.WriteDataPathKey, "shared/u")
+	checker := newChecker(own, ownership.Options{Catalog: &fakeCatalog{other: l.table("ns.other", other)}})
+	for dir, want := range map[string]string{"shared/u/day=1": "ns.other", "shared": "ns.other", "shared/v": ""} {
+		owner, err := checker.OwnerOf(t.Context(), own, l.root+dir)
+		require.NoError(t, err)
+		require.Equal(t, want, owner, dir)
+	}
 }
