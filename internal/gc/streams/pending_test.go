@@ -3,6 +3,8 @@ package streams_test
 import (
 	"bytes"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -11,8 +13,14 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/avro"
+	"github.com/twmb/avro/ocf"
 
+	"compactor/internal/gc/streams"
+	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
@@ -121,4 +129,90 @@ func TestOrphans_KeepsUncommittedKafkaConnectFiles(t *testing.T) {
 	_, err = f.Apply(maintenance.OrphanOptions{RiskInFlight: true, OlderThan: maintenance.Zero})
 	require.NoError(t, err)
 	f.RequireDeleted(before, old)
+}
+
+// A restored writer commits its pending files without checking that they exist.
+func TestUncommitted_KeepsFilesOfTheWriterThatIsFurthestBehind(t *testing.T) {
+	t.Parallel()
+	job, operator, other := strings.Repeat("a", 32), strings.Repeat("b", 32), strings.Repeat("c", 32)
+	f, now := steptest.New(t, steptest.Options{}), time.Now()
+	tbl := f.CreateWithFiles(1)
+	for i, branch := range []string{"behind", "ahead", "tagged", "main"} {
+		summary := tabletest.FlinkSummary(job, operator, int64(5+i))
+		if branch == "tagged" {
+			summary = tabletest.FlinkSummary(other, operator, 9)
+		}
+		maps.Copy(summary, tabletest.ConnectSummary(branch))
+		tbl = tabletest.AppendWithSummary(t, tbl, branch, tabletest.SequentialRows(0, 1), summary)
+	}
+	f.PointRef("tagged", table.TagRef, "tagged")
+	f.EditMetadata(func(meta map[string]any) {
+		for _, s := range meta["snapshots"].([]any) {
+			if s := s.(map[string]any); fmt.Sprint(s["snapshot-id"]) == fmt.Sprint(tbl.SnapshotByName("behind").SnapshotID) {
+				s["timestamp-ms"] = now.Add(-steptest.TenDays).UnixMilli()
+			}
+		}
+	})
+	tbl = f.Load()
+
+	manifest := func(job string, checkpoint int) string {
+		return fmt.Sprintf("%s-%s-00000-0-%d-00001.avro", job, operator, checkpoint)
+	}
+	const connectFile = "00001-1798167000000-9c12d441-03fe-4693-9a96-a0705ddf69c1-00001.parquet"
+	for name, c := range map[string]struct {
+		file     string
+		modified time.Time
+		isKept   bool
+	}{
+		"a checkpoint that every branch has":           {manifest(job, 5), now, false},
+		"a checkpoint that one branch lacks":           {manifest(job, 6), now, true},
+		"a checkpoint of unknown age":                  {manifest(job, 9), time.Time{}, true},
+		"a checkpoint that only a tag has":             {manifest(other, 9), now, true},
+		"checkpoint 0 of a job without commits":        {manifest(other, 0), now, true},
+		"a file long before every connector's commit":  {connectFile, now.Add(-2 * steptest.TenDays), false},
+		"a file that a stopped connector may yet send": {connectFile, now.Add(-steptest.TenDays), true},
+	} {
+		isKept := false
+		streams.NewUncommitted(tbl, 0, func(string) { isKept = true }).Observe(store.Object{Path: c.file, ModTime: c.modified, ListedAt: now})
+		require.Equal(t, c.isKept, isKept, name)
+	}
+}
+
+// A job that stops before its first commit has left no trace in the table's metadata.
+func TestUncommitted_FindsFirstCheckpointOrFails(t *testing.T) {
+	t.Parallel()
+	var failing storetest.Op
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == failing {
+			return storetest.Fault{Err: fs.ErrPermission}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	dir := "file://" + f.Dir + "/staging"
+	staged := stageCheckpoint(f, f.CreateTable(f.Ident, steptest.WithProps(table.WriteMetadataPathKey, dir)), dir, strings.Repeat("a", 32)+"-00000-0-1-00001.avro", time.Hour)
+	tbl, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+	require.NoError(t, err)
+	files, err := tableio.Open(t.Context(), tbl)
+	require.NoError(t, err)
+
+	var kept []string
+	resolve := func() error {
+		pending := streams.NewUncommitted(tbl, 0, func(path string) { kept = append(kept, strings.TrimPrefix(path, "file://")) })
+		return pending.Resolve(t.Context(), files, []string{tbl.Location()})
+	}
+	require.NoError(t, resolve())
+	require.ElementsMatch(t, staged, kept)
+
+	// Without an error, the checkpoint's data file would pass for an orphan.
+	for _, failing = range []storetest.Op{storetest.List, storetest.Open} {
+		require.ErrorIs(t, resolve(), fs.ErrPermission, failing)
+	}
+	failing = ""
+	var unknownLayout bytes.Buffer
+	w, err := ocf.NewWriter(&unknownLayout, avro.MustParse(`{"type": "record", "name": "entry", "fields": [{"name": "path", "type": "string"}]}`))
+	require.NoError(t, err)
+	require.NoError(t, w.Encode(map[string]any{"path": staged[1]}))
+	require.NoError(t, w.Close())
+	require.NoError(t, os.WriteFile(staged[0], unknownLayout.Bytes(), 0o600))
+	require.ErrorContains(t, resolve(), "no file_path")
 }
