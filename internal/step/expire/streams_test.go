@@ -146,7 +146,14 @@ func TestPlanExpiration_RetainsStreams(t *testing.T) {
 			timeline{summaries: list{nil, nil, nil, {converterKey: "99"}}, parents: map[int]int{2: 99, 4: 1}, branches: map[string]int{"staging": 3}},
 			[]int64{1},
 		},
-		"converter within one branch": {timeline{summaries: list{nil, nil, nil, {converterKey: "2"}, nil}}, []int64{1}},
+		"converter followed by another writer": {
+			timeline{summaries: list{nil, nil, nil, nil, {converterKey: "3"}, query("a")}, parents: map[int]int{5: 1}, branches: map[string]int{"staging": 4}},
+			[]int64{1, 2},
+		},
+		// Old Flink sinks have no operator ID, like the writers of other engines. Neither replaces the other.
+		"Spark, then an old Flink sink": {timeline{summaries: list{nil, query("a"), tabletest.FlinkSummary("b", "", 2), nil}}, []int64{1}},
+		"an old Flink sink, then Spark": {timeline{summaries: list{nil, tabletest.FlinkSummary("b", "", 2), query("a"), nil}}, []int64{1}},
+		"converter within one branch":   {timeline{summaries: list{nil, nil, nil, {converterKey: "2"}, nil}}, []int64{1}},
 		"branch": {
 			timeline{summaries: list{nil, job("a", 2), nil, job("b", 3)}, parents: map[int]int{4: 1}, branches: map[string]int{"ingest": 3}},
 			[]int64{1},
@@ -157,6 +164,27 @@ func TestPlanExpiration_RetainsStreams(t *testing.T) {
 			c.timeline.requireExpires(t, 0, c.expires)
 		})
 	}
+}
+
+// Job c may have replaced b rather than a. Without its last commit, a would commit its last checkpoint again.
+func TestPlanExpiration_RetainsJobThatOutlivedConcurrentJob(t *testing.T) {
+	t.Parallel()
+	job := func(id string) iceberg.Properties { return tabletest.FlinkSummary(id, "sink", 5) }
+	now := time.Now()
+	meta := timeline{summaries: []iceberg.Properties{job("a"), job("b"), job("a"), job("c")}, days: []int{32, 31, 10, 10}}.metadata(t, now)
+	plan, err := planExpiration(meta, Options{}, now)
+	require.NoError(t, err)
+	require.ElementsMatch(t, []int64{1, 2}, plan.ids())
+}
+
+// The operator cannot declare the key of a streaming sink harmless: it may be a bookmark of a newer release.
+func TestPlanExpiration_RetainsKeysOfSinksDeclaredHarmless(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	meta := timeline{summaries: []iceberg.Properties{{"team": "a"}, {"flink.position": "7"}, nil}}.metadata(t, now)
+	plan, err := planExpiration(meta, Options{HarmlessSummaryKeys: []string{"team", "flink.position"}}, now)
+	require.NoError(t, err)
+	require.Equal(t, []int64{1}, plan.ids())
 }
 
 func TestPlanExpiration_RetainsSnapshotCurrentAtCutoff(t *testing.T) {
@@ -194,14 +222,15 @@ func TestPlanExpiration_SkipsFlinkV3Upserts(t *testing.T) {
 		timeline timeline
 		expires  []int64
 	}{
-		"upsert":                    {timeline{v3: true, summaries: list{nil, upsert, insert}}, nil},
-		"no update yet":             {timeline{v3: true, summaries: list{nil, insert}, primaryKey: []int{1}}, nil},
-		"batch upsert":              {timeline{v3: true, summaries: list{nil, batch}}, nil},
-		"branch":                    {timeline{v3: true, summaries: list{nil, nil, upsert}, branches: map[string]int{"main": 1, "ingest": 3}}, nil},
-		"format v2":                 {timeline{summaries: list{nil, upsert}}, []int64{1}},
-		"deletes of another engine": {timeline{v3: true, summaries: list{{"added-delete-files": "1"}, insert}}, []int64{1}},
-		"retired job":               {timeline{v3: true, summaries: list{upsert, nil}, days: []int{31, 10}}, []int64{1}},
-		"history already truncated": {timeline{v3: true, summaries: list{nil, upsert}, parents: map[int]int{1: 99}}, []int64{1}},
+		"upsert":                     {timeline{v3: true, summaries: list{nil, upsert, insert}}, nil},
+		"no update yet":              {timeline{v3: true, summaries: list{nil, insert}, primaryKey: []int{1}}, nil},
+		"batch upsert":               {timeline{v3: true, summaries: list{nil, batch}}, nil},
+		"branch":                     {timeline{v3: true, summaries: list{nil, nil, upsert}, branches: map[string]int{"main": 1, "ingest": 3}}, nil},
+		"format v2":                  {timeline{summaries: list{nil, upsert}}, []int64{1}},
+		"deletes of another engine":  {timeline{v3: true, summaries: list{{"added-delete-files": "1"}, insert}}, []int64{1}},
+		"successor of a retired job": {timeline{v3: true, summaries: list{tabletest.FlinkSummary("b", "sink", 9), upsert}, days: []int{31, 10}}, nil},
+		"retired job":                {timeline{v3: true, summaries: list{upsert, nil}, days: []int{31, 10}}, []int64{1}},
+		"history already truncated":  {timeline{v3: true, summaries: list{nil, upsert}, parents: map[int]int{1: 99}}, []int64{1}},
 	} {
 		t.Run(name, func(t *testing.T) { c.timeline.requireExpires(t, 0, c.expires) })
 	}
