@@ -106,7 +106,8 @@ func (m *monitor) poll(ctx context.Context) {
 
 // abortIfMissing aborts the wait with errSessionMissing once the server has shown no trace of the waiting session for
 // sessionMissingTimeout. That happens after a failover, for example, and the blocked statement would never be granted
-// the lock. state is the result of the latest poll, which ran on conn.
+// the lock. state is the result of the latest poll, which ran on conn. The wait continues unless conn reaches a
+// primary, because a standby does not see the session.
 func (m *monitor) abortIfMissing(ctx context.Context, conn *pgx.Conn, state waitState) {
 	if !state.missing {
 		m.missingSince = time.Time{}

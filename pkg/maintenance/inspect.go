@@ -251,8 +251,8 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	return h, nil
 }
 
-// measureHealth reads the table's manifests and returns the counts and sizes of its files, without the predictions for
-// the steps. It judges file sizes, row order and retention by the table's policy. Only a filter that the caller passed
+// measureHealth reads the table's manifests and returns the counts and sizes of its files, but leaves Health.Steps
+// empty. It judges file sizes, row order and retention by the table's policy. Only a filter that the caller passed
 // (--where) restricts the data files. A filter in the policy does not.
 func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error) {
 	_, where := t.Runner.Config.FlagOf("defaults.compact.where")

@@ -304,7 +304,8 @@ func checkRewrite(ctx context.Context, c *Compaction, tbl *table.Table, r *commi
 }
 
 // Rebase adapts the results to the current snapshot of tbl, which other writers have committed since the rewrite. It
-// drops the groups that they have invalidated, and returns commit.ErrInvalidated if no group is left.
+// drops the groups that they have invalidated, and those that get new deletes faster than they can be rebased. It
+// returns commit.ErrInvalidated if no group is left.
 func (rc *rewriteCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	c := rc.compaction
 	head, err := tableplan.Refresh(ctx, tbl, rc.plan)

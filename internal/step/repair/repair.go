@@ -67,6 +67,9 @@ func (o Options) checkOptions(reload func(context.Context) (*table.Table, error)
 // has left that undone. If errors remain in the branch, the returned error wraps ErrBroken, even if other problems were
 // fixed.
 //
+// If Run restores a manifest or a manifest list, it drops and expires nothing, whatever o permits, because the operator
+// has not yet seen the files that the restored file lists.
+//
 // Run looks for problems without the claim. Under the claim, Run plans again on the latest snapshot, and confirms that
 // the missing files are still missing.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {

@@ -21,8 +21,8 @@ import (
 
 // Options configures Run.
 type Options struct {
-	// Columns is a comma-separated list of the columns whose distinct values are counted. If it is empty, all top-level
-	// columns of primitive types are.
+	// Columns is a comma-separated list of the columns whose distinct values are counted. The columns that already have
+	// statistics are added. If it is empty, all top-level columns whose type stats.Columns supports are counted.
 	Columns string
 	// NoPartitions disables partition statistics. Without it, they are computed for a partitioned table.
 	NoPartitions bool
