@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -113,6 +114,7 @@ func TestOnBranch_ConcurrentChanges(t *testing.T) {
 			rep, err := runOnAudit(f, "compact")
 			require.NoError(t, err)
 			require.Empty(t, rep.KeptFiles)
+			require.Equal(t, 1, f.Catalog.Commits, "not every catalog would reject an outdated request")
 			require.Equal(t, table.OpReplace, f.LoadAudit().CurrentSnapshot().Summary.Operation)
 			require.Equal(t, want, f.BranchInvariants())
 		})
@@ -161,7 +163,6 @@ func TestOnBranch_BranchDisappears(t *testing.T) {
 
 // Only a move of the branch itself shows that a lost request can no longer apply.
 func TestOnBranch_ResolvesOutcome(t *testing.T) {
-	testenv.Integration(t)
 	lost := errors.New("connection reset")
 	for name, c := range map[string]struct {
 		inject func(*steptest.Fixture)
@@ -179,18 +180,21 @@ func TestOnBranch_ResolvesOutcome(t *testing.T) {
 		}, outcome.ErrAmbiguous},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := steptest.New(t, steptest.Options{})
-			createWithBranch(f)
-			var files []string
-			f.Catalog.BeforeCommit = func() {
-				c.inject(f)
-				files = f.Files()
-			}
+			synctest.Test(t, func(t *testing.T) {
+				f := steptest.New(t, steptest.Options{})
+				f.CreateWithFiles(1)
+				f.AppendToBranch(steptest.AuditBranch, 100)
+				var files []string
+				f.Catalog.BeforeCommit = func() {
+					c.inject(f)
+					files = f.Files()
+				}
 
-			_, err := runOnAudit(f, "compact")
-			require.ErrorIs(t, err, c.want)
-			require.Equal(t, 1, f.Catalog.Commits)
-			require.Equal(t, files, f.Files())
+				_, err := runOnAudit(f, "compact")
+				require.ErrorIs(t, err, c.want)
+				require.Equal(t, 1, f.Catalog.Commits)
+				require.Equal(t, files, f.Files())
+			})
 		})
 	}
 }

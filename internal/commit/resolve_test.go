@@ -5,16 +5,23 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
@@ -42,27 +49,182 @@ func TestResolve_DroppedTable(t *testing.T) {
 	require.NotContains(t, log.String(), "inconclusive")
 }
 
-// After a lost response, a commit whose snapshot has already expired is recognized by its files.
-func TestResolve_ExpiredSnapshot(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
-	rows := tabletest.Rows(t, f.CreateWithFiles(6))
-	f.Catalog.AfterCommit = func() {
-		tbl := tabletest.Append(t, f.Load(), `[{"id":901,"s":"foreign"}]`)
-		tx := tbl.NewTransaction()
-		require.NoError(t, tx.ExpireSnapshots(table.WithOlderThan(0), table.WithRetainLast(1)))
-		_, err := tx.Commit(t.Context())
-		require.NoError(t, err)
+// keepOnlyHeads expires every snapshot that no ref points to, and deletes no file.
+func keepOnlyHeads(f *steptest.Fixture) {
+	meta := f.Load().Metadata()
+	var expired []int64
+	for _, s := range meta.Snapshots() {
+		if !slices.ContainsFunc(history.Heads(meta), func(head table.Snapshot) bool { return head.SnapshotID == s.SnapshotID }) {
+			expired = append(expired, s.SnapshotID)
+		}
 	}
-	f.Catalog.ReplaceCommitErr = func(error) error {
-		return &catalog.CommitError{Outcome: catalog.Unknown, Sent: true, Err: errors.New("the connection ended")}
+	f.CommitUpdates(table.NewRemoveSnapshotsUpdate(expired, false))
+}
+
+// A commit whose snapshot has already expired is recognized by its files. It would otherwise count as failed, and be
+// repeated or lose those files.
+func TestResolve_ExpiredSnapshot(t *testing.T) {
+	compaction := maintenance.CompactOptions{RewriteAll: true}
+	appendToMain := func(f *steptest.Fixture) { f.AppendToBranch(table.MainBranch, 100) }
+	thenApply := func(step maintenance.Step) func(*steptest.Fixture) {
+		return func(f *steptest.Fixture) {
+			appendToMain(f)
+			rep, err := f.OtherProcess().Apply(step)
+			require.NoError(f.T, err)
+			require.Equal(f.T, outcome.Done, rep.Status)
+		}
 	}
 
-	rep, err := f.Apply(maintenance.CompactOptions{})
-	require.NoError(t, err)
-	require.True(t, rep.Rounds[0].ConfirmedByReload)
-	require.Equal(t, 1, f.Catalog.Commits)
-	require.Len(t, f.Load().Metadata().Snapshots(), 1)
-	require.ElementsMatch(t, append(rows, injectedRows(1)...), tabletest.Rows(t, f.Load()))
+	for name, test := range map[string]struct {
+		step          maintenance.Step
+		before, after func(*steptest.Fixture) // what other writers do around the commit
+		response      string
+	}{
+		"the response is lost":        {step: compaction, after: appendToMain, response: "bad gateway"},
+		"it wrote only manifests":     {step: maintenance.ManifestsOptions{}, after: appendToMain, response: "conflict"},
+		"its manifests are rewritten": {step: compaction, after: thenApply(maintenance.ManifestsOptions{}), response: "conflict"},
+		"its data file is rewritten":  {step: compaction, after: thenApply(compaction), response: "conflict"},
+		"another branch also has a gap": {step: compaction, before: func(f *steptest.Fixture) {
+			f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+		}, after: func(f *steptest.Fixture) {
+			f.AppendToBranch(steptest.AuditBranch, 200)
+			f.AppendToBranch(steptest.AuditBranch, 300)
+			appendToMain(f)
+		}, response: "conflict"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithSnapshots(4)
+			var rows []string
+			if test.before != nil {
+				test.before(f)
+			}
+			f.Catalog.AfterCommit = func() {
+				test.after(f)
+				keepOnlyHeads(f)
+				rows = tabletest.Rows(t, f.Load())
+			}
+			f.Catalog.ReplaceCommitErr = func(error) error { return inconclusiveResponses()[test.response] }
+
+			rep, err := f.Apply(test.step)
+			require.NoError(t, err)
+			require.True(t, rep.Rounds[0].ConfirmedByReload)
+			require.Equal(t, 1, f.Catalog.Commits)
+			require.Len(t, rows, 5*3)
+			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+		})
+	}
+}
+
+// If the files that would prove an expired commit cannot be read, its outcome stays unknown.
+func TestResolve_ExpiredSnapshotIsUnreadable(t *testing.T) {
+	for _, test := range []struct{ response, unreadable string }{
+		{"conflict", "/snap-"}, {"conflict", "-m0.avro"}, {"throttled", "-m0.avro"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var isCommitted atomic.Bool
+			f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) (fault storetest.Fault) {
+				if isCommitted.Load() && strings.Contains(c.Path, test.unreadable) {
+					fault.Err = storetest.ErrInjected
+				}
+				return fault
+			}).Wrap})
+			f.CreateWithFiles(2)
+			var files []string
+			f.Catalog.AfterCommit = func() {
+				f.AppendToBranch(table.MainBranch, 100)
+				f.OtherProcess().RewriteAll()
+				keepOnlyHeads(f)
+				files = f.Files()
+				isCommitted.Store(true)
+			}
+			f.Catalog.ReplaceCommitErr = func(error) error { return inconclusiveResponses()[test.response] }
+
+			_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+			require.ErrorIs(t, err, outcome.ErrAmbiguous, test)
+			require.Equal(t, files, f.Files(), test)
+		})
+	}
+}
+
+// delayingCatalog holds the first commit request back, as a gateway may, and answers it with response.
+type delayingCatalog struct {
+	*steptest.Catalog
+
+	response error
+	deliver  func() error // applies the request that was held back; nil until there is one
+}
+
+func (c *delayingCatalog) CommitTable(ctx context.Context, ident table.Identifier, reqs []table.Requirement, updates []table.Update) (table.Metadata, string, error) {
+	if c.deliver != nil {
+		return c.Catalog.CommitTable(ctx, ident, reqs, updates)
+	}
+	c.deliver = sync.OnceValue(func() error {
+		_, _, err := c.Catalog.Catalog.CommitTable(context.WithoutCancel(ctx), ident, reqs, updates)
+		return err
+	})
+	c.NextCommitErr = c.response
+	return c.Catalog.CommitTable(ctx, ident, reqs, updates)
+}
+
+// The catalog applies a request some time after its response. The work must be committed once, and keep its files.
+func TestResolve_LateRequest(t *testing.T) {
+	setProperty := func(f *steptest.Fixture) {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"owner": "somebody"}))
+	}
+	for name, test := range map[string]struct {
+		response     string
+		schedule     func(f *steptest.Fixture, deliver func())
+		wantRequests int
+	}{
+		"while the round waits for the outcome": {"bad gateway", func(f *steptest.Fixture, deliver func()) {
+			started := time.Now()
+			f.Catalog.BeforeCommit = func() { setProperty(f) } // That does not rule the request out.
+			f.Catalog.BeforeLoad = func() {
+				if time.Since(started) > 5*time.Second {
+					deliver()
+				}
+			}
+		}, 1},
+		"while the round waits for the claim": {"throttled", func(f *steptest.Fixture, deliver func()) {
+			f.Commit.MaxHold = time.Hour
+			f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
+				if f.Catalog.Commits > 0 {
+					deliver()
+				}
+			}}
+		}, 1},
+		"after the last retry and a failed reload": {"throttled", func(f *steptest.Fixture, deliver func()) {
+			f.Commit.MaxAttempts = 1
+			f.Catalog.BeforeCommit = func() {
+				deliver()
+				f.Catalog.FailingLoads = 1
+			}
+		}, 1},
+		"just before a retry that has other files": {"conflict", func(f *steptest.Fixture, deliver func()) {
+			f.Catalog.BeforeCommit = func() {
+				setProperty(f)
+				f.Catalog.BeforeCommit = deliver
+			}
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := steptest.New(t, steptest.Options{})
+				rows := tabletest.Rows(t, f.CreateWithFiles(2))
+				gateway := &delayingCatalog{Catalog: f.Catalog, response: inconclusiveResponses()[test.response]}
+				f.Commit.Catalog, f.Commit.ResolveTimeout = gateway, commit.DefaultResolveTimeout
+				test.schedule(f, func() { require.NoError(t, gateway.deliver()) })
+
+				rep, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+				require.NoError(t, err)
+				require.True(t, rep.Rounds[0].ConfirmedByReload)
+				require.Equal(t, test.wantRequests, f.Catalog.Commits)
+				require.Len(t, f.Load().Metadata().Snapshots(), 2)
+				require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+			})
+		})
+	}
 }
 
 // A writer appends, and a compaction commits on top. The catalog then serves a version without either commit.
@@ -111,16 +273,24 @@ func TestResolve_StaleLoadOfBase(t *testing.T) {
 }
 
 func TestResolve_KeepsFilesOfUnansweredRequest(t *testing.T) {
-	f := steptest.New(t, steptest.Options{})
-	f.CreateWithFiles(6)
-	injectAppends(f, 1)
-	f.Commit.MaxAttempts = 1
-	f.Catalog.NextCommitErr = inconclusiveResponses()["bad gateway"]
+	// A retry that certainly fails says nothing about the first request.
+	for attempts, want := range map[int]error{1: outcome.ErrConflict, 2: catalog.ErrInvalidUpdates} {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(6)
+		f.Commit.MaxAttempts = attempts
+		f.Catalog.BeforeCommit = func() {
+			f.Catalog.NextCommitErr = &catalog.CommitError{Outcome: catalog.Rejected, Err: catalog.ErrInvalidUpdates}
+			if f.Catalog.Commits == 1 {
+				f.AppendToBranch(table.MainBranch, 100)
+				f.Catalog.NextCommitErr = inconclusiveResponses()["bad gateway"]
+			}
+		}
 
-	rep, err := f.Apply(maintenance.CompactOptions{})
-	require.ErrorIs(t, err, outcome.ErrConflict)
-	require.NotEmpty(t, rep.KeptFiles)
-	require.Len(t, f.Files(), len(f.ReachableFiles())+len(rep.KeptFiles))
+		rep, err := f.Apply(maintenance.CompactOptions{})
+		require.ErrorIs(t, err, want)
+		require.NotEmpty(t, rep.KeptFiles)
+		require.Len(t, f.Files(), len(f.ReachableFiles())+len(rep.KeptFiles))
+	}
 }
 
 // inconclusiveResponses returns the responses that a request can receive although it was applied.
@@ -205,4 +375,19 @@ func TestReload_TableReplacedBeforeTheClaim(t *testing.T) {
 			f.RequireDeleted(before)
 		})
 	}
+}
+
+// A step that went on from the version before its own commit would act as if that commit had not happened.
+func TestReload_RejectsVersionBeforeOwnCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithSnapshots(2)
+		base := f.Load()
+		c := commit.Begin(f.Commit, "test", base)
+		require.NoError(t, commitRollback(t.Context(), c, func(*rollback) {}))
+
+		f.Catalog.AfterLoad = func(*table.Table) *table.Table { return base }
+		_, err := c.Reload(t.Context())
+		require.ErrorContains(t, err, "older version")
+	})
 }

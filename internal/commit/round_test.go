@@ -3,6 +3,7 @@ package commit_test
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"strconv"
 	"testing"
@@ -277,5 +278,39 @@ func TestBookmarks_ReservedKeysAreRejected(t *testing.T) {
 		require.ErrorIs(t, err, outcome.ErrUsage)
 		require.ErrorContains(t, err, strconv.Quote(key))
 		require.Zero(t, f.Catalog.Commits)
+	}
+}
+
+// Work that is prepared again after a success or an unknown outcome could be committed twice.
+func TestCheckNotExpired_RetriesOnlyMissingFiles(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(1)
+	err := commit.Begin(f.Commit, "test", f.Load()).RunOnce(t.Context(), commit.ClaimWork, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+		f.AppendToBranch(table.MainBranch, 100)
+		keepOnlyHeads(f)
+
+		require.ErrorIs(t, r.CheckNotExpired(ctx, fs.ErrNotExist), commit.ErrInvalidated)
+		for _, err := range []error{nil, fs.ErrPermission, errors.Join(outcome.ErrAmbiguous, fs.ErrNotExist)} {
+			require.NoError(t, r.CheckNotExpired(ctx, err), "%v", err)
+		}
+		return nil, nil
+	})
+	require.NoError(t, err)
+}
+
+func TestGuard_DeletesOnlyUnderTheClaim(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateTable(f.Ident)
+	for _, verifyErr := range []error{nil, outcome.ErrClaimLost} {
+		f.Claim.VerifyErr = verifyErr
+		hasDeleted := false
+		err := commit.Begin(f.Commit, "test", tbl).RunOnce(t.Context(), commit.ClaimWork, func(ctx context.Context, r *commit.Round) (commit.Prepared, error) {
+			return nil, r.Guard(ctx, func(context.Context, time.Time) error {
+				hasDeleted = true
+				return nil
+			})
+		})
+		require.ErrorIs(t, err, verifyErr)
+		require.Equal(t, verifyErr == nil, hasDeleted)
 	}
 }

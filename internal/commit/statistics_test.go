@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -143,4 +144,36 @@ func TestInheritedStatistics_ConcurrentlyRemovedAreNotRestored(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, outcome.Done, rep.Status)
 	require.Empty(t, slices.Collect(f.Load().Metadata().Statistics()))
+}
+
+// A 400 can be the response to a duplicate of a request that was applied. It then does not call for another request.
+func TestInheritedStatistics_NoRetryWhileTheOutcomeIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(2)
+		analyzeHead(f)
+		f.Catalog.Commits = 0
+		f.Catalog.ReplaceCommitErr = func(error) error {
+			f.Catalog.FailingLoads = 1000
+			return inconclusiveResponses()["bad request"]
+		}
+
+		_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+		require.ErrorIs(t, err, outcome.ErrAmbiguous)
+		require.Equal(t, 1, f.Catalog.Commits)
+	})
+}
+
+// Iceberg Java cannot load a table in which the properties of a blob are null.
+func TestInheritedStatistics_BlobWithoutProperties(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	head := f.CreateWithFiles(2).CurrentSnapshot().SnapshotID
+	f.CommitUpdates(table.NewSetStatisticsUpdate(table.StatisticsFile{
+		SnapshotID: head, StatisticsPath: f.Load().Location() + "/metadata/foreign.stats",
+		BlobMetadata: []table.BlobMetadata{{Type: table.BlobTypeApacheDatasketchesThetaV1, SnapshotID: head, Fields: []int32{1}}},
+	}))
+
+	rep := f.RewriteAll()
+	inherited := history.NearestStatistics(f.Load().Metadata(), rep.SnapshotAfter)
+	require.NotNil(t, inherited.BlobMetadata[0].Properties)
 }

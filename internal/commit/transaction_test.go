@@ -381,3 +381,18 @@ func TestConflict_KeepsDeletesOfOtherPartition(t *testing.T) {
 	require.NotEmpty(t, rep.Skipped)
 	require.NotEmpty(t, tabletest.DeleteFilePaths(t, f.Load()), "the delete is still there")
 }
+
+// A server that writes the metadata files may still need those that have left the log.
+func TestCleanUp_LeavesOldMetadataToTheServer(t *testing.T) {
+	for _, hasServer := range []bool{false, true} {
+		f := steptest.New(t, steptest.Options{})
+		first := f.CreateTable(f.Ident, steptest.WithProps(table.MetadataDeleteAfterCommitEnabledKey, "true", table.MetadataPreviousVersionsMaxKey, "1"))
+		tabletest.AppendFilesInOneCommit(t, first, 2, 1)
+		if hasServer {
+			f.Commit.Catalog = serverCatalog{f.Catalog}
+		}
+
+		f.RewriteAll()
+		require.Equal(t, hasServer, slices.Contains(f.AllFiles(), strings.TrimPrefix(first.MetadataLocation(), "file://")))
+	}
+}

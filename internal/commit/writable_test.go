@@ -2,7 +2,10 @@ package commit_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/apache/iceberg-go/table"
@@ -12,6 +15,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/storetest"
 	"compactor/pkg/maintenance"
 )
 
@@ -64,4 +68,43 @@ func TestCompact_FailsBeforeWorkWithoutAtomicCommits(t *testing.T) {
 	require.NotErrorIs(t, err, outcome.ErrSkipped)
 	require.Zero(t, f.Claim.Acquired())
 	require.Equal(t, before, f.AllFiles())
+}
+
+// serverCatalog poses as a catalog whose server writes the metadata files.
+type serverCatalog struct{ commit.Catalog }
+
+func (serverCatalog) IsMetastore() bool { return false }
+
+// A rewrite under other field IDs than those of the stored files would lose the values of those columns.
+func TestCheckWritable_ComparesServedSchema(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	stored := f.CreateTable(f.Ident)
+	raw, err := json.Marshal(stored.Metadata())
+	require.NoError(t, err)
+	renumbered, err := table.ParseMetadataString(strings.NewReplacer(`"id":2,`, `"id":3,`, `"last-column-id":2`, `"last-column-id":3`).Replace(string(raw)))
+	require.NoError(t, err)
+	f.Commit.Catalog = serverCatalog{f.Catalog}
+
+	for name, test := range map[string]struct {
+		served  table.Metadata
+		readErr error
+		want    error
+	}{
+		"same field IDs":  {stored.Metadata(), nil, nil},
+		"other field IDs": {renumbered, nil, outcome.ErrSkipped},
+		"storage outage":  {renumbered, storetest.ErrInjected, storetest.ErrInjected},
+	} {
+		var isLoaded atomic.Bool
+		loaded, err := f.OpenCatalog(storetest.New(func(c storetest.Call) (fault storetest.Fault) {
+			if isLoaded.Load() && c.Op == storetest.Open && c.Path == stored.MetadataLocation() {
+				fault.Err = test.readErr
+			}
+			return fault
+		}).Wrap).LoadTable(t.Context(), f.Ident)
+		require.NoError(t, err)
+		isLoaded.Store(true)
+
+		tbl := table.New(f.Ident, test.served, loaded.MetadataLocation(), loaded.FS, nil)
+		require.ErrorIs(t, commit.Begin(f.Commit, "test", tbl).CheckWritable(t.Context(), tbl), test.want, name)
+	}
 }
