@@ -182,6 +182,12 @@ func TestListRecords_ReusesOnlyIdenticalRecords(t *testing.T) {
 
 	assert.Same(t, first[0], again[0])
 	assert.Equal(t, NewFile(b.listed), NewFile(other[0]))
+
+	// The format version decides what the manifest's entries inherit.
+	known := records.byPath[b.listed.FilePath()]
+	upgraded, _, err := records.decode(known.format, 3, known.encoded)
+	require.NoError(t, err)
+	assert.Equal(t, 3, upgraded.Version())
 }
 
 func TestDecodedFile_ComparesWithoutMaps(t *testing.T) {

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -101,4 +102,124 @@ func TestReplacement_MergesSmallManifests(t *testing.T) {
 		got = append(got, df.FilePath())
 	}
 	assert.ElementsMatch(t, slices.Delete(want, 1, 2), got)
+}
+
+// newFile returns the builder of a file in the null partition.
+func (fx *fixture) newFile(content iceberg.ManifestEntryContent, format iceberg.FileFormat, name string) *iceberg.DataFileBuilder {
+	b, err := iceberg.NewDataFileBuilder(fx.load().Spec(), content, "file:///"+name, format, map[int]any{1000: nil, 1001: nil}, nil, nil, 7, 100)
+	require.NoError(fx.t, err)
+	return b
+}
+
+// A retry reuses the manifest of its added files only if it adds the same files. Their sequence numbers decide which deletes
+// apply to them. The manifest list must have the lowest one, because Iceberg Java drops delete files that are older.
+func TestReplacement_RetryAddsItsOwnFiles(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	a := fx.newFile(iceberg.EntryContentData, iceberg.ParquetFile, "a.parquet").Build()
+	b := fx.newFile(iceberg.EntryContentData, iceberg.ParquetFile, "b.parquet").Build()
+	older, newer := new(int64(1)), new(int64(2))
+
+	for name, test := range map[string]struct{ first, retry AddedFile }{
+		"the same file":           {AddedFile{a, older}, AddedFile{a, older}},
+		"another file":            {AddedFile{a, older}, AddedFile{b, older}},
+		"another sequence number": {AddedFile{a, older}, AddedFile{a, newer}},
+		"now inherited":           {AddedFile{a, older}, AddedFile{a, nil}},
+		"no longer inherited":     {AddedFile{a, nil}, AddedFile{a, older}},
+		"inherited both times":    {AddedFile{a, nil}, AddedFile{a, nil}},
+	} {
+		var r Replacement
+		fx.stage(&r, FileChanges{Add: []AddedFile{test.first}})
+		fx.commitChanges(FileChanges{})
+		fx.commit(fx.stage(&r, FileChanges{Add: []AddedFile{test.retry}}))
+
+		manifests, _ := fx.manifests()
+		added, head := fx.entries(manifests[0])[0], fx.load().CurrentSnapshot()
+		sequence := *cmp.Or(test.retry.Sequence, &head.SequenceNumber)
+		assert.Equal(t, test.retry.File.FilePath(), added.DataFile().FilePath(), name)
+		assert.Equal(t, []int64{sequence, sequence, head.SequenceNumber}, []int64{added.SequenceNum(), manifests[0].MinSequenceNum(), *added.FileSequenceNum()}, name)
+	}
+}
+
+// An expiration by Iceberg Java deletes the file of a DELETED entry, even if another writer has put a live vector in it.
+func TestReplacement_RetryKeepsPuffinFileInUse(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 3, iceberg.PrimitiveTypes.Int64)
+	addVector := func(dataFile string) iceberg.DataFile {
+		df := fx.newFile(iceberg.EntryContentPosDeletes, iceberg.PuffinFile, "shared.puffin").ReferencedDataFile(dataFile).ContentOffset(4).ContentSizeInBytes(9).Build()
+		fx.commitChanges(FileChanges{Add: []AddedFile{{File: df}}})
+		return df
+	}
+
+	var r Replacement
+	changes := FileChanges{Remove: []iceberg.DataFile{addVector("a.parquet")}}
+	fx.stage(&r, changes)
+	addVector("b.parquet")
+	fx.commit(fx.stage(&r, changes))
+
+	manifests, _ := fx.manifests()
+	for _, m := range manifests {
+		assert.Zero(t, m.DeletedDataFiles())
+	}
+}
+
+// An earlier attempt has rewritten a manifest without a file that the retry keeps.
+func TestFilter_DiscardsResultWithoutAKeptFile(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	_, files := fx.replaceManifests(1)
+	var r Replacement
+	fx.stage(&r, FileChanges{Remove: files})
+
+	manifests, _ := fx.manifests()
+	kept, removed, err := r.filter(t.Context(), fx.begin(), manifests, files[:1])
+	require.NoError(t, err)
+	require.Len(t, removed, 1)
+	require.Equal(t, files[1].FilePath(), fx.entries(kept[0].Manifest(2))[0].DataFile().FilePath())
+}
+
+func TestReplacement_AfterItsSnapshotWasCommitted(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	outdated := FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID}
+	var r Replacement
+	fx.commit(fx.stage(&r, outdated))
+
+	_, err := r.Stage(t.Context(), fx.load(), tableio.New(), outdated, nil)
+	require.ErrorContains(t, err, "not the table's current snapshot", "the changes would ignore the commits since")
+
+	fx.commit(fx.stage(&r, FileChanges{}))
+	require.Len(t, fx.load().Metadata().Snapshots(), 3, "each snapshot has its own ID")
+}
+
+// A copy of a manifest that silently ended at a bad entry would drop the remaining files from the table.
+func TestReplace_FailsIfAnEntryCannotBeCopied(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	manifests, files := fx.replaceManifests(1)
+	editAvro(t, manifests[0].Path, func(f *avroFile) { f.rows[1]["status"] = int32(iceberg.EntryStatusDELETED) })
+
+	_, err := new(Replacement).Stage(t.Context(), fx.load(), tableio.New(), FileChanges{SnapshotID: fx.load().CurrentSnapshot().SnapshotID, Remove: files[:1]}, nil)
+	require.ErrorContains(t, err, "rewrite manifest")
+}
+
+func TestPackManifests_KeepsApartWhatCannotBeMerged(t *testing.T) {
+	t.Parallel()
+	c := newFixture(t, 2, iceberg.PrimitiveTypes.Int64).begin()
+	for name, test := range map[string]struct {
+		second   File
+		isMerged bool
+	}{
+		"the same kind":          {File{Path: "second"}, true},
+		"another partition spec": {File{Path: "second", SpecID: 1}, false},
+		"delete files":           {File{Path: "second", Content: int(iceberg.ManifestContentDeletes)}, false},
+		"listed twice":           {File{Path: "0"}, false}, // The merged manifest would be listed twice too.
+	} {
+		manifests := make([]iceberg.ManifestFile, minManifestsToMerge)
+		for i := range manifests {
+			manifests[i] = File{Path: fmt.Sprint(i)}.Manifest(2)
+		}
+		manifests[1] = test.second.Manifest(2)
+		assert.Equal(t, test.isMerged, len(c.packManifests(manifests)[0].sources) > 1, name)
+	}
 }

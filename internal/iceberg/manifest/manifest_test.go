@@ -2,10 +2,13 @@ package manifest
 
 import (
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/decimal128"
 	"github.com/apache/iceberg-go"
@@ -106,11 +109,22 @@ func (fx *fixture) entries(m iceberg.ManifestFile) (out []iceberg.ManifestEntry)
 // commitChanges commits changes on top of the current snapshot.
 func (fx *fixture) commitChanges(changes FileChanges) {
 	fx.t.Helper()
+	fx.commit(fx.stage(new(Replacement), changes))
+}
+
+// stage makes an attempt of r on top of the current snapshot.
+func (fx *fixture) stage(r *Replacement, changes FileChanges) table.TableCommit {
+	fx.t.Helper()
 	tbl := fx.load()
 	changes.SnapshotID = tbl.CurrentSnapshot().SnapshotID
-	staged, err := new(Replacement).Stage(fx.t.Context(), tbl, tableio.New(), changes, nil)
+	staged, err := r.Stage(fx.t.Context(), tbl, tableio.New(), changes, nil)
 	require.NoError(fx.t, err)
-	_, _, err = fx.cat.CommitTable(fx.t.Context(), fx.name, staged.Requirements, staged.Updates)
+	return staged
+}
+
+func (fx *fixture) commit(staged table.TableCommit) {
+	fx.t.Helper()
+	_, _, err := fx.cat.CommitTable(fx.t.Context(), fx.name, staged.Requirements, staged.Updates)
 	require.NoError(fx.t, err)
 }
 
@@ -297,4 +311,119 @@ func TestReader_SpecIDsWithoutManifestList(t *testing.T) {
 		got = append(got, m.PartitionSpecID())
 	}
 	require.Equal(t, want, got)
+}
+
+// stageList stages a snapshot with the given manifests. It returns the snapshot, and the contents of its manifest list.
+func (fx *fixture) stageList(c *Commit, manifests ...File) (snapshot table.Snapshot, listed []iceberg.ManifestFile) {
+	fx.t.Helper()
+	staged, err := c.Stage(fx.t.Context(), time.Now(), manifests, iceberg.Properties{})
+	require.NoError(fx.t, err)
+	raw, err := json.Marshal(staged.Updates[0])
+	require.NoError(fx.t, err)
+	require.NoError(fx.t, json.Unmarshal(raw, &struct{ Snapshot *table.Snapshot }{&snapshot}))
+
+	storage, err := fx.load().FS(fx.t.Context())
+	require.NoError(fx.t, err)
+	listed, err = snapshot.Manifests(storage)
+	require.NoError(fx.t, err)
+	return snapshot, listed
+}
+
+func (fx *fixture) begin() *Commit {
+	fx.t.Helper()
+	c, err := Begin(fx.t.Context(), fx.load(), tableio.New())
+	require.NoError(fx.t, err)
+	return c
+}
+
+// As in Iceberg Java's ManifestListWriter, a data manifest without a first row ID takes IDs for its added and its existing
+// rows. Existing files that predate format version 3 inherit IDs too, and would otherwise share them with other files.
+func TestCommit_AssignsRowIDs(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 3, iceberg.PrimitiveTypes.Int64)
+	next := fx.load().Metadata().NextRowID()
+
+	for _, reserved := range []int64{0, 1000} {
+		c := fx.begin()
+		c.ReserveRowIDs(next + reserved)
+		snapshot, listed := fx.stageList(c,
+			File{Path: "mixed", AddedRows: 10, ExistingRows: 200, DeletedRows: 5},
+			File{Path: "assigned", AddedRows: 1, FirstRowID: new(int64(0))},
+			File{Path: "deletes", AddedRows: 4, Content: int(iceberg.ManifestContentDeletes)},
+			File{Path: "existing", ExistingRows: 30})
+
+		var got []*int64
+		for _, m := range listed {
+			got = append(got, m.FirstRowID())
+		}
+		require.Equal(t, []*int64{new(next + reserved), new(int64(0)), nil, new(next + reserved + 210)}, got)
+		require.Equal(t, next, *snapshot.FirstRowID)
+		require.Equal(t, reserved+240, *snapshot.AddedRows, "the next commit starts after these IDs")
+	}
+}
+
+func TestCommit_WritesOnlyFieldsOfItsFormatVersion(t *testing.T) {
+	t.Parallel()
+	for version, wantSequence := range map[int]int64{1: 0, 2: 2} {
+		fx := newFixture(t, version, iceberg.PrimitiveTypes.Int64)
+		snapshot, _ := fx.stageList(fx.begin(), File{Path: "m", AddedRows: 1})
+		require.Positive(t, snapshot.SnapshotID)
+		require.Equal(t, wantSequence, snapshot.SequenceNumber)
+		require.Nil(t, snapshot.FirstRowID)
+		require.Nil(t, snapshot.AddedRows)
+	}
+}
+
+// Readers would skip a manifest whose counts are negative, and an expiration would take its files for unreferenced.
+func TestCommit_RejectsManifestWithoutCounts(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	for _, m := range []File{{AddedFiles: -1}, {ExistingFiles: -1}, {DeletedFiles: -1}} {
+		_, err := fx.begin().Stage(t.Context(), time.Now(), []File{m}, iceberg.Properties{})
+		require.ErrorContains(t, err, "no file counts")
+	}
+}
+
+// It is not parallel, because it replaces the source of all UUIDs.
+func TestBegin_AvoidsSnapshotIDInUse(t *testing.T) {
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	defer uuid.SetRand(nil)
+	uuid.SetRand(rand.NewChaCha8([32]byte{}))
+	fx.commitChanges(FileChanges{})
+
+	uuid.SetRand(rand.NewChaCha8([32]byte{}))
+	require.NotEqual(t, fx.load().CurrentSnapshot().SnapshotID, fx.begin().id)
+}
+
+// Readers look up a summary for each partition field, unless the list of summaries is null.
+func TestNewFile_KeepsSummariesAbsent(t *testing.T) {
+	require.Nil(t, NewFile(File{}.Manifest(2)).Partitions)
+}
+
+// Queries skip a manifest by its summaries, so a summary that excludes a file hides its rows.
+func TestTally_ChecksSummaries(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Float32)
+	m, entries := fx.addFiles(float32(1), float32(2), float32(math.NaN()), nil)
+	tally := fx.begin().reader.NewTally(m)
+	for _, e := range entries {
+		require.NoError(t, tally.Add(e))
+	}
+	require.NoError(t, tally.CheckSummaries(m))
+
+	intact := m.Partitions()[0]
+	for name, edit := range map[string]func(*iceberg.FieldSummary){
+		"null":           func(s *iceberg.FieldSummary) { s.ContainsNull = false },
+		"NaN":            func(s *iceberg.FieldSummary) { s.ContainsNaN = new(false) },
+		"lowest value":   func(s *iceberg.FieldSummary) { s.LowerBound = s.UpperBound },
+		"highest value":  func(s *iceberg.FieldSummary) { s.UpperBound = s.LowerBound },
+		"no upper bound": func(s *iceberg.FieldSummary) { s.UpperBound = nil },
+	} {
+		wrong := intact
+		edit(&wrong)
+		listed := iceberg.NewManifestFile(2, "m", 0, 0, 0).Partitions([]iceberg.FieldSummary{intact, wrong}).Build()
+		require.ErrorContains(t, tally.CheckSummaries(listed), "excludes some of the files", name)
+	}
+	listed := iceberg.NewManifestFile(2, "m", 0, 0, 0).Partitions([]iceberg.FieldSummary{intact}).Build()
+	require.ErrorContains(t, tally.CheckSummaries(listed), "wrong number of partition fields")
 }
