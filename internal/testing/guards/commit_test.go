@@ -10,6 +10,20 @@ var commitGuards = []guard{
 		test:        "TestCompact_ClaimLostBeforeCommit",
 	},
 	{
+		name:        "the claim is verified again after a slow upload",
+		file:        "internal/commit/send.go",
+		snippet:     "if time.Since(verifiedAt) <= maxVerificationAge {",
+		replacement: "if _ = verifiedAt; true {",
+		test:        "TestCommit_ClaimEndsDuringUpload",
+	},
+	{
+		name:        "existing rows count toward the row IDs of a manifest",
+		file:        "internal/iceberg/manifest/commit.go",
+		snippet:     "next += m.AddedRows + m.ExistingRows",
+		replacement: "next += m.AddedRows",
+		test:        "TestCommit_AssignsRowIDs",
+	},
+	{
 		name:        "a snapshot repeats the bookmarks of other writers",
 		file:        "internal/commit/round.go",
 		snippet:     "summary := bookmark.Inherited(tbl, cfg.BookmarkKeys)",
