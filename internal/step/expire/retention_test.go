@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
@@ -107,7 +108,8 @@ func TestPlanExpiration_RetentionRules(t *testing.T) {
 			parents: map[int64]int64{7: 5, 8: 6}, refs: map[string]table.SnapshotRef{"main": {SnapshotID: 8, SnapshotRefType: table.BranchRef, MaxSnapshotAgeMs: ms(time.Millisecond)}},
 			o: Options{OlderThan: 30 * day}, expired: []int64{1, 2, 3, 4, 5}, // 6 was the head at the cutoff.
 		},
-		"explicit IDs": {refs: main, o: Options{SnapshotIDs: []int64{3, 2, 3}}, expired: []int64{2, 3}},
+		"by a fixed time": {refs: main, o: Options{Cutoff: now.Add(-3 * day)}, expired: []int64{1, 2, 3, 4}},
+		"explicit IDs":    {refs: main, o: Options{SnapshotIDs: []int64{3, 2, 3}}, expired: []int64{2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -135,13 +137,39 @@ func TestPlanExpiration_InvalidInput(t *testing.T) {
 		"ID of a tagged snapshot": {o: Options{SnapshotIDs: []int64{1}}, wantErr: "tag v1"},
 		"ID of the head":          {o: Options{SnapshotIDs: []int64{3}}, wantErr: "branch main"},
 		"unknown ID":              {o: Options{SnapshotIDs: []int64{9}}, wantErr: "not in the table"},
+		"others use the files":    {props: iceberg.Properties{table.GCEnabledKey: "false"}, wantErr: table.GCEnabledKey},
 		"invalid property":        {props: iceberg.Properties{table.MaxRefAgeMsKey: "a week"}, wantErr: table.MaxRefAgeMsKey},
 	} {
 		_, err := planExpiration(snapshotsAt(t, now, 3, nil, refs, c.props), c.o, now)
 		require.ErrorIs(t, err, outcome.ErrSkipped, name)
 		require.ErrorContains(t, err, c.wantErr, name)
 	}
+}
 
+// The longer retention of main also covers a snapshot that a rollback has left behind.
+func TestPlanExpiration_RetainsRolledBackHeadAsLongAsMain(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	rollback := timeline{summaries: make([]iceberg.Properties, 2), branches: map[string]int{"main": 1}, log: [][2]int{{1, 10}, {2, 10}, {1, 7}}}
+	for mainAge, expires := range map[time.Duration][]int64{6 * day: {2}, 8 * day: nil} {
+		rollback.mainAge = mainAge
+		plan, err := planExpiration(rollback.metadata(t, now), Options{OlderThan: day}, now)
+		require.NoError(t, err)
+		require.ElementsMatch(t, expires, plan.ids())
+	}
+}
+
+// Publishing a branch fast-forwards main, which fails if a snapshot after the head of main has expired.
+func TestPlanExpiration_RetainsUnpublishedCommits(t *testing.T) {
+	t.Parallel()
+	own := iceberg.Properties{history.KeyRunID: "r", history.KeyRound: "1"}
+	branch := timeline{summaries: []iceberg.Properties{nil, own, own, nil, nil}, branches: map[string]int{"main": 1, "audit": 5}}
+	branch.requireExpires(t, 0, []int64{2, 3, 4})
+
+	branch.properties = iceberg.Properties{property.WAPEnabledKey: "true"}
+	plan, err := planExpiration(branch.metadata(t, time.Now()), Options{}, time.Now())
+	require.NoError(t, err)
+	require.Equal(t, []int64{4}, plan.ids())
 }
 
 // A walk that does not end makes this test time out.

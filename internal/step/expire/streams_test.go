@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -25,8 +26,10 @@ type timeline struct {
 	parents    map[int]int    // Overrides the parent of a snapshot.
 	branches   map[string]int // By default, main points at snapshot n.
 	log        [][2]int       // The snapshot log, as pairs of ID and age in days.
+	mainAge    time.Duration  // If not zero, the max-snapshot-age-ms of main.
 	v3         bool
 	primaryKey []int
+	properties iceberg.Properties
 }
 
 func (l timeline) metadata(t *testing.T, now time.Time) table.Metadata {
@@ -58,6 +61,9 @@ func (l timeline) metadata(t *testing.T, now time.Time) table.Metadata {
 	for branch, id := range heads {
 		refs[branch] = object{"snapshot-id": id, "type": "branch"}
 	}
+	if l.mainAge != 0 {
+		refs["main"] = object{"snapshot-id": heads["main"], "type": "branch", "max-snapshot-age-ms": l.mainAge.Milliseconds()}
+	}
 
 	doc := object{
 		"format-version": 2, "table-uuid": "9c12d441-03fe-4693-9a96-a0705ddf69c1", "location": "file:///t",
@@ -69,6 +75,9 @@ func (l timeline) metadata(t *testing.T, now time.Time) table.Metadata {
 		"default-spec-id": 0, "last-partition-id": 999, "partition-specs": []object{{"spec-id": 0, "fields": []object{}}},
 		"default-sort-order-id": 0, "sort-orders": []object{{"order-id": 0, "fields": []object{}}},
 		"current-snapshot-id": heads["main"], "snapshots": snapshots, "snapshot-log": log, "refs": refs,
+	}
+	if l.properties != nil {
+		doc["properties"] = l.properties
 	}
 	if l.v3 {
 		doc["format-version"], doc["next-row-id"] = 3, 0
@@ -154,6 +163,10 @@ func TestPlanExpiration_RetainsStreams(t *testing.T) {
 		"Spark, then an old Flink sink": {timeline{summaries: list{nil, query("a"), tabletest.FlinkSummary("b", "", 2), nil}}, []int64{1}},
 		"an old Flink sink, then Spark": {timeline{summaries: list{nil, tabletest.FlinkSummary("b", "", 2), query("a"), nil}}, []int64{1}},
 		"converter within one branch":   {timeline{summaries: list{nil, nil, nil, {converterKey: "2"}, nil}}, []int64{1}},
+		"branch that needs an old snapshot of main leaves no gap": {
+			timeline{summaries: list{nil, query("a"), nil, query("a"), nil}, parents: map[int]int{5: 2}, branches: map[string]int{"main": 4, "ingest": 5}},
+			[]int64{1},
+		},
 		"branch": {
 			timeline{summaries: list{nil, job("a", 2), nil, job("b", 3)}, parents: map[int]int{4: 1}, branches: map[string]int{"ingest": 3}},
 			[]int64{1},
@@ -175,6 +188,19 @@ func TestPlanExpiration_RetainsJobThatOutlivedConcurrentJob(t *testing.T) {
 	plan, err := planExpiration(meta, Options{}, now)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []int64{1, 2}, plan.ids())
+}
+
+// Naming a snapshot does not override the needs of a stream.
+func TestPlanExpiration_RejectsIDsThatStreamsNeed(t *testing.T) {
+	t.Parallel()
+	now, job := time.Now(), tabletest.FlinkSummary("a", "sink", 2)
+	for name, l := range map[string]timeline{
+		"last commit":      {summaries: []iceberg.Properties{job, nil}},
+		"complete history": {summaries: []iceberg.Properties{nil, job}, v3: true, primaryKey: []int{1}},
+	} {
+		_, err := planExpiration(l.metadata(t, now), Options{SnapshotIDs: []int64{1}}, now)
+		require.ErrorIs(t, err, outcome.ErrSkipped, name)
+	}
 }
 
 // The operator cannot declare the key of a streaming sink harmless: it may be a bookmark of a newer release.
@@ -199,6 +225,11 @@ func TestPlanExpiration_RetainsSnapshotCurrentAtCutoff(t *testing.T) {
 		"zero age":                   {timeline{days: []int{7, 6, 0}}, 0, []int64{1, 2}},
 		"zero age and clock skew":    {timeline{days: []int{7, 6, -1}}, 0, []int64{1, 2}},
 		"branch":                     {timeline{days: []int{9, 8, 7, 0}, branches: map[string]int{"main": 1, "audit": 4}}, 5 * day, []int64{2}},
+		"former head of a branch leaves no gap in main": {
+			timeline{days: []int{10, 9, 8, 7, 0}, parents: map[int]int{5: 2}, branches: map[string]int{"main": 4, "audit": 5}}, 5 * day, []int64{1},
+		},
+		"the head's clock was behind":          {timeline{days: []int{10, 9, 1, 7}}, 5 * day, []int64{1}},
+		"a clock that was ahead leaves no gap": {timeline{days: []int{1, 9, 8, 7}}, 5 * day, []int64{1, 2, 3}},
 		"rollback": {
 			timeline{days: []int{9, 8, 7}, branches: map[string]int{"main": 1}, log: [][2]int{{1, 9}, {2, 8}, {3, 7}, {1, 1}}}, 5 * day, []int64{2},
 		},
