@@ -3,7 +3,10 @@ package expire_test
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"net/http"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,7 +17,11 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/check"
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
+	"compactor/internal/step/expire"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -156,4 +163,249 @@ func TestExpire_StopsIfHeadLostManifests(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, string(check.Warning), rep.Repair.Remaining[0].Severity)
 	}
+}
+
+// createWithHistory creates a table with two snapshots. Only the first has the returned data file.
+func createWithHistory(f *steptest.Fixture) string {
+	file := steptest.CurrentFiles(f.T, f.CreateWithFiles(2))[:1]
+	f.CommitUnchecked(file)
+	return strings.TrimPrefix(file[0].FilePath(), "file://")
+}
+
+// writeDueCopy puts a copy whose grace period has ended into the table's trash, and returns its path.
+func writeDueCopy(f *steptest.Fixture) string {
+	return f.WriteOrphan(f.Load().Location(), "_compactor/trash/20200101T000000Z-a_1h/table/data/a.parquet.trashed", steptest.TenDays)
+}
+
+// failIn returns options under which the op fails with err for each path that contains part.
+func failIn(part string, op storetest.Op, err error) steptest.Options {
+	return steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == op && strings.Contains(c.Path, part) {
+			return storetest.Fault{Err: err}
+		}
+		return storetest.Fault{}
+	}).Wrap}
+}
+
+type nonAtomicCatalog struct{ commit.Catalog }
+
+func (nonAtomicCatalog) CheckAtomicCommits(context.Context, table.Identifier) error {
+	return errors.ErrUnsupported
+}
+
+// A step that finds a problem stops before it takes the claim. The history and the trash may be needed for a repair.
+func TestExpire_KeepsHistoryAndTrashIfUnsafe(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		storage steptest.Options
+		setup   func(f *steptest.Fixture)
+		options maintenance.ExpireOptions
+		want    error
+	}{
+		"healthy": {},
+		"the commit could overwrite another writer's": {want: errors.ErrUnsupported, setup: func(f *steptest.Fixture) {
+			f.Commit.Catalog = nonAtomicCatalog{f.Catalog}
+		}},
+		"the commit would hide one through another catalog": {
+			options: maintenance.ExpireOptions{KeepFiles: true}, want: outcome.ErrSkipped,
+			setup: func(f *steptest.Fixture) { tabletest.AppendFiles(f.T, f.InSecondCatalog().Load(), 1, 1) },
+		},
+		"a second name needs the files": {want: outcome.ErrSkipped, setup: func(f *steptest.Fixture) {
+			f.RegisterMetadata(table.Identifier{"ns", "second"}, f.Load().MetadataLocation())
+		}},
+		"a live file is missing": {want: outcome.ErrBroken, setup: func(f *steptest.Fixture) {
+			f.Victim().Remove(tabletest.Files(f.T, f.Load())[0])
+		}},
+		"the files to delete cannot be found": {want: manifest.ErrCorrupt, setup: func(f *steptest.Fixture) {
+			tabletest.AppendFiles(f.T, f.Load(), 1, 1)
+			f.Victim().Truncate(f.Load().Metadata().Snapshots()[0].ManifestList)
+		}},
+		"an unreadable snapshot may use any spec": {
+			options: maintenance.ExpireOptions{KeepFiles: true, CleanExpiredMetadata: true, RetainLast: 2}, want: manifest.ErrCorrupt,
+			setup: func(f *steptest.Fixture) {
+				retained := f.Load().CurrentSnapshot().ManifestList
+				tabletest.AppendFiles(f.T, f.Load(), 1, 1)
+				f.Victim().Truncate(retained)
+			},
+		},
+		"only the history shows a lost delete": {want: outcome.ErrBroken, setup: func(f *steptest.Fixture) {
+			tbl := tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(50, 2))
+			late := new(tabletest.StaleWriter).Delete(f.T, tbl, 50)
+			f.CommitUnchecked(steptest.CurrentFiles(f.T, tbl))
+			late.Commit(f.T, f.Load())
+		}},
+		"only a rollback fixes the head": {want: outcome.ErrBroken, setup: func(f *steptest.Fixture) {
+			f.CommitUnchecked(nil, steptest.CurrentFiles(f.T, f.Load())...)
+		}},
+		"the required trash is unavailable": {
+			storage: failIn("/trash/probe", storetest.Create, fs.ErrPermission),
+			options: maintenance.ExpireOptions{UseTrash: new(true)}, want: outcome.ErrSkipped,
+			setup: func(f *steptest.Fixture) { f.Settings["defaults.orphans.grace_period"] = "0" },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, c.storage)
+			createWithHistory(f)
+			if c.setup != nil {
+				c.setup(f)
+			}
+			writeDueCopy(f)
+			before, files := f.Load(), f.Files()
+
+			// MetadataOnly may skip checks only in a dry run.
+			_, err := f.Apply(steptest.Tuned(c.options, func(o *expire.Options) { o.MetadataOnly = true }))
+			require.ErrorIs(t, err, c.want)
+			if c.want == nil {
+				require.Len(t, f.Load().Metadata().Snapshots(), 1)
+				require.Equal(t, f.ReachableFiles(), f.Files())
+				return
+			}
+			f.RequireUnchanged(before, files)
+			require.Zero(t, f.Claim.Acquired())
+		})
+	}
+}
+
+// Neither the deletes that an earlier run has left nor the trash are an exception, even on a full store.
+func TestExpire_KeepFilesDeletesNothing(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, failIn("/trash/probe", storetest.Create, syscall.ENOSPC))
+	createWithHistory(f)
+	rep, err := f.Apply(steptest.WithDeleteLimit(maintenance.ExpireOptions{}, 1))
+	require.NoError(t, err)
+	require.Positive(t, rep.Expire.Files.Left)
+	f.UseTrash()
+	tabletest.AppendFiles(t, f.Load(), 1, 1)
+	writeDueCopy(f)
+	before := f.AllFiles()
+
+	_, err = f.Apply(maintenance.ExpireOptions{KeepFiles: true, RetainLast: 1})
+	require.NoError(t, err)
+	require.Len(t, f.Load().Metadata().Snapshots(), 1)
+	f.RequireDeleted(before)
+}
+
+// After a failed commit, another tool expires the same snapshot and keeps its files. They are not ours to delete.
+func TestExpire_FailedCommitDeletesNothingLater(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		commitErr error
+		next      func(f *steptest.Fixture)
+	}{
+		"rejected": {commitErr: &catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest, Sent: true, Err: errors.New("no")}},
+		"never arrived, as the next run finds": {commitErr: errors.New("no response"), next: func(f *steptest.Fixture) {
+			before := f.Files()
+			_, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{}, true))
+			require.NoError(f.T, err)
+			require.Equal(f.T, before, f.Files(), "a dry run leaves the record, the trash and the files")
+
+			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 2})
+			require.NoError(f.T, err)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := steptest.New(t, steptest.Options{})
+			f.Commit.ResolveTimeout = time.Millisecond
+			file := createWithHistory(f)
+			due := writeDueCopy(f)
+			f.Catalog.NextCommitErr = c.commitErr
+			_, err := f.Apply(maintenance.ExpireOptions{})
+			require.Error(t, err)
+			require.Equal(t, 1, f.Catalog.Commits)
+			require.FileExists(t, due)
+			if c.next != nil {
+				c.next(f)
+			}
+
+			f.CommitUpdates(table.NewRemoveSnapshotsUpdate(history.IDs(f.Load().Metadata().Snapshots())[:1], false))
+			_, err = f.Apply(maintenance.ExpireOptions{})
+			require.NoError(t, err)
+			require.FileExists(t, file)
+		})
+	}
+}
+
+// A tag that is created at the last moment is dropped with its snapshot. Its files must stay, and so must the trash.
+func TestExpire_KeepsFilesOfLostTag(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	createWithHistory(f)
+	writeDueCopy(f)
+	files := f.Files()
+	f.Catalog.BeforeCommit = func() {
+		f.CommitUpdates(table.NewSetSnapshotRefUpdate("late", f.Load().Metadata().Snapshots()[0].SnapshotID, table.TagRef, 0, 0, 0))
+	}
+
+	_, err := f.Apply(maintenance.ExpireOptions{})
+	require.ErrorIs(t, err, outcome.ErrConflict)
+	require.Nil(t, f.Load().SnapshotByName("late"))
+	require.Equal(t, files, f.Files(), "no record tells a later run to delete them")
+}
+
+// Delete files may compare a dropped column, whose type only an old schema has.
+func TestExpire_KeepsSchemaOfDroppedColumnForDeletes(t *testing.T) {
+	t.Parallel()
+	for hasDeletes, schemas := range map[bool]int{false: 1, true: 2} {
+		var unreadable string
+		f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+			if c.Op == storetest.Open && c.Path == unreadable {
+				unreadable = ""
+				return storetest.Fault{Err: fs.ErrNotExist}
+			}
+			return storetest.Fault{}
+		}).Wrap})
+		f.CreateWithFiles(1)
+		if hasDeletes {
+			f.DeleteKeys(0, 1)
+		}
+		tx := f.Load().NewTransaction()
+		require.NoError(t, tx.UpdateSchema(true, false).DeleteColumn([]string{"s"}).Commit())
+		_, err := tx.Commit(t.Context())
+		require.NoError(t, err)
+		tabletest.Append(t, f.Load(), `[{"id":50}]`)
+		stale, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+		require.NoError(t, err)
+
+		// The first attempt to plan cannot read the manifest list, and starts over because the table has changed.
+		f.CommitUpdates(table.NewRemoveSnapshotsUpdate(history.IDs(stale.Metadata().Snapshots())[:1], false))
+		unreadable = stale.CurrentSnapshot().ManifestList
+		_, err = f.From(stale).Apply(maintenance.ExpireOptions{CleanExpiredMetadata: true})
+		require.NoError(t, err)
+		require.Empty(t, unreadable)
+		require.Len(t, f.Load().Metadata().Schemas(), schemas)
+	}
+}
+
+// A manifest cannot be decoded without its partition spec.
+func TestExpire_KeepsSpecOfRetainedManifest(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreatePartitioned(2)
+	tabletest.Append(t, f.Load(), `[{"id":1,"p":"a"}]`)
+	f.CommitUpdates(table.NewAddPartitionSpecUpdate(iceberg.UnpartitionedSpec, false), table.NewSetDefaultSpecUpdate(-1))
+	tabletest.Append(t, f.Load(), `[{"id":2,"p":"a"}]`)
+
+	_, err := f.Apply(maintenance.ExpireOptions{CleanExpiredMetadata: true})
+	require.NoError(t, err)
+	require.Len(t, f.Load().Metadata().Snapshots(), 1)
+	require.Len(t, f.Load().Metadata().PartitionSpecs(), 2)
+}
+
+// A stream on the branch needs the first snapshot of main. The second must stay too, or main's history would have a gap.
+func TestExpire_LeavesNoGapInMainIfRunOnBranch(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	bookmark := tabletest.ConnectSummary("a")
+	tabletest.AppendWithSummary(t, f.CreateTable(f.Ident), table.MainBranch, tabletest.SequentialRows(0, 1), bookmark)
+	f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+	f.AppendToBranch(steptest.AuditBranch, 10)
+	f.AppendToBranch(table.MainBranch, 20)
+	before := tabletest.AppendWithSummary(t, f.Load(), table.MainBranch, tabletest.SequentialRows(30, 1), bookmark)
+	files := f.Files()
+
+	_, err := expire.Run(t.Context(), f.Commit, f.LoadAudit(), expire.Options{})
+	require.NoError(t, err)
+	f.RequireUnchanged(before, files)
 }
