@@ -364,3 +364,23 @@ func TestOrphans_CountsOnlyItsOwnDeletes(t *testing.T) {
 	require.Equal(t, []int{1, 1}, []int{rep.Orphans.Found, rep.Orphans.Deleted})
 	require.NoFileExists(t, orphans[1])
 }
+
+// A dry run deletes neither orphans nor the trash, and a real run no more files than its limit.
+func TestOrphans_DeletesNoMoreThanAllowed(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(1).Location()
+	due := f.WriteOrphan(location, "_compactor/trash/20200101T000000Z-a_1h/table/data/a.parquet.trashed", steptest.TenDays)
+	first := f.WriteOrphan(location, "data/stray-1.parquet", steptest.TenDays)
+	f.WriteOrphan(location, "data/stray-2.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	_, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
+	require.NoError(t, err)
+	f.RequireDeleted(before)
+
+	_, err = f.Apply(steptest.WithDeleteLimit(maintenance.OrphanOptions{}, 2))
+	require.NoError(t, err)
+	f.RequireDeleted(before, due, first)
+	require.Equal(t, 1, f.Claim.Acquired())
+}
