@@ -58,7 +58,9 @@
 //   - A writer that queued before a Release precedes the releasing writer's next Acquire. In file
 //     mode this applies only to the first waiter.
 //   - A commit that starts after Verify and finishes before its deadline is covered by the claim,
-//     unless the connection breaks, the claim is revoked, or a check fails with a SQL error in between.
+//     unless the connection breaks or the claim is revoked in between. A claim that is lost for another
+//     reason keeps its lock until that deadline or Release. In coldfront mode, a check that fails with a
+//     SQL error also revokes the claim, because the error aborts the transaction that holds it.
 //
 // # Failures
 //
@@ -69,6 +71,8 @@
 //	network drops all packets      lost after one lease       after one lease
 //	connection is reset            lost immediately           immediately
 //	session is terminated          lost immediately           immediately
+//	check fails with a SQL error   lost immediately           on Release, or at Verify's deadline
+//	the same, in coldfront mode    lost immediately           immediately
 //	PostgreSQL restarts            lost immediately           immediately
 //	standby is promoted            lost within one lease of   one lease after the promotion
 //	                               the old primary's failure
@@ -81,7 +85,8 @@
 //	no majority (bakery mode)      lost after half a window   on Release, or at Verify's deadline
 //	node is skipped (ColdFront)    IsRecent is false          on other nodes, after 10 to 15s
 //	network partition (ColdFront)  nothing                    on both sides, although it is held
-//	lock file removed (file mode)  lost within 5s             immediately
+//	lock file removed (file mode)  lost within 5s             immediately, unless the key's other
+//	                                                          lock file remains (see Keys)
 //
 // # Modes
 //

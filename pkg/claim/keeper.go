@@ -125,7 +125,7 @@ func (k *keeper) loop(base context.Context) {
 	for {
 		req, err := k.idle(base)
 		if err != nil {
-			k.handleLoss(base, nil, err)
+			k.handleLoss(base, req, err)
 			return
 		}
 		if req != nil && req.release {
@@ -151,7 +151,8 @@ func (k *keeper) loop(base context.Context) {
 }
 
 // idle waits between two checks of the claim. It returns the next call of Verify or Release, or nil once Timing.Probe
-// has passed and a periodic check is due. It returns an error if the claim is lost during the wait.
+// has passed and a periodic check is due. It returns an error if the claim is lost during the wait, along with a call
+// of Verify that has just arrived, if any.
 func (k *keeper) idle(base context.Context) (*request, error) {
 	ctx, stop := context.WithTimeout(base, k.timing.Probe)
 	defer stop()
@@ -162,10 +163,10 @@ func (k *keeper) idle(base context.Context) (*request, error) {
 	case req := <-k.requests:
 		stop()
 		// Wait for lease.idle to return before using the lease again. If it detected a loss, a
-		// verify request gets the error from k.failure, and a release request proceeds anyway.
+		// verify request fails, and a release request proceeds anyway.
 		err := <-ended
 		if err != nil && !req.release {
-			return nil, err
+			return &req, err
 		}
 		return &req, nil
 	case err := <-ended:
@@ -235,9 +236,9 @@ func (k *keeper) runCheck(ctx, base context.Context) error {
 }
 
 // handleLoss ends a claim that was lost because of err. It cancels the claim's context with a *LostError, and then
-// frees the lock. Before freeing the lock, it gives the holder Timing.Grace to stop. After a timeout or a lost
-// majority, it also waits for the deadline of a commit that may be in flight. It does not wait if PostgreSQL reports
-// that the claim is gone. req is the call of Verify that detected the loss and receives the error, or nil.
+// frees the lock. Before freeing the lock, it gives the holder Timing.Grace to stop, and waits for the deadline of a
+// commit that may be in flight. It does not wait if PostgreSQL reports that the claim is gone. req is the call of
+// Verify that detected the loss and receives the error, or nil.
 func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	// Stop the owner's work before doing anything that could admit another writer.
 	k.failure = &LostError{Key: k.key, Reason: err.Error()}
@@ -247,11 +248,12 @@ func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 		req.reply <- reply{err: k.failure}
 	}
 
-	// A lost claim may still exist on the server. Keep blocking other writers while the holder uses Timing.Grace to
-	// stop, or may still be committing after a timeout. A bakery claim that only lost its majority still has a working
-	// session, so it is always released explicitly.
+	// A lost claim may still exist on the server: a session and its lock survive a timeout, and also a SQL error such
+	// as a canceled query. Keep blocking other writers while the holder uses Timing.Grace to stop, or may still be
+	// committing. If the session has ended, the wait blocks nobody. A bakery claim that only lost its majority still
+	// has a working session, so it is always released explicitly.
 	revoked := errors.Is(err, errNotHeld)
-	commitInFlight := errors.Is(err, errNoResponse) && k.now().Before(k.commitDeadline)
+	commitInFlight := k.now().Before(k.commitDeadline)
 	hasGracePeriod := k.timing.Grace != 0
 	lostMajority := errors.Is(err, errOutOfContact)
 	mustLinger := commitInFlight || hasGracePeriod || lostMajority
@@ -264,14 +266,25 @@ func (k *keeper) handleLoss(base context.Context, req *request, err error) {
 	if errors.Is(err, errPaused) {
 		k.startCheck(base)
 	}
-	k.retainLostClaim(base)
+
+	// If the check itself failed and only the commit delays the end, skip the release statement. It would probably fail
+	// too, and make Release report the loss a second time.
+	sendsRelease := hasGracePeriod || lostMajority || errors.Is(err, errNoResponse)
+	k.retainLostClaim(base, sendsRelease)
 }
 
 // retainLostClaim keeps the lock of a lost claim until Timing.Grace and the last deadline that Verify returned have
 // both passed, and then releases it. Otherwise the next writer could load a snapshot that an in-flight commit is about
 // to replace. A call of Release ends the wait early, because the holder releases only after its commit has returned.
-// Calls of Verify fail during the wait.
-func (k *keeper) retainLostClaim(base context.Context) {
+// Calls of Verify fail during the wait. If sendsRelease is false, the lock is freed by closing the connection or files.
+func (k *keeper) retainLostClaim(base context.Context, sendsRelease bool) {
+	free := func() error {
+		if sendsRelease {
+			return k.releaseLease(base)
+		}
+		k.abandon()
+		return nil
+	}
 	due := time.NewTimer(max(k.commitDeadline.Sub(k.now()), k.timing.Grace))
 	defer due.Stop()
 
@@ -282,9 +295,9 @@ func (k *keeper) retainLostClaim(base context.Context) {
 				req.reply <- reply{err: k.failure}
 				continue
 			}
-			req.reply <- reply{err: k.releaseLease(base)}
+			req.reply <- reply{err: free()}
 		case <-due.C:
-			if err := k.releaseLease(base); err != nil {
+			if err := free(); err != nil {
 				k.log.Warn().Str("table", k.key.String()).Err(err).Msg("failed to release lost claim")
 			}
 		case <-base.Done():

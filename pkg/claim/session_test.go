@@ -410,10 +410,45 @@ func TestClaim_LostOnDisconnect(t *testing.T) {
 	// With these times a probe would notice only after a quarter of an hour.
 	slow := claim.Timing{Lease: time.Hour, Probe: 15 * time.Minute}
 	held := acquire(t, open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: withAddress(t, db.DSN, proxy.Addr), Timing: slow}), "orders")
+	_, err := held.Verify(t.Context())
+	require.NoError(t, err)
 	proxy.Cut()
 	require.ErrorIs(t, waitForCause(t, held), claim.ErrLost)
 	require.NoError(t, held.Release(context.Background()))
 	require.NoError(t, acquire(t, open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN}), "orders").Release(context.Background()))
+}
+
+// An operator cancels a check, as with pg_cancel_backend on every slow query. The session and its lock survive that, and
+// a commit that Verify has allowed may be in flight. The next writer would load a snapshot that is about to be replaced.
+func TestClaim_CanceledCheckKeepsLockDuringCommit(t *testing.T) {
+	t.Parallel()
+	for mode, readByCheck := range map[claim.Mode]string{claim.ModeAdvisory: "pg_locks", claim.ModeBakery: "bakery.claims"} {
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			db := testenv.Postgres(t)
+			installMode(t, db, mode)
+			c := open(t, claim.Config{Mode: mode, DSN: db.DSN, Timing: claim.Timing{Lease: time.Hour, Probe: 50 * time.Millisecond}})
+			held := acquire(t, c, "orders")
+			blocker := db.Conn(t)
+			_, err := held.Verify(t.Context())
+			require.NoError(t, err)
+
+			_, err = blocker.Exec(t.Context(), "BEGIN; LOCK "+readByCheck)
+			require.NoError(t, err)
+			eventually(t, "a check is canceled", func() bool {
+				db.Exec(t, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'")
+				return held.Context().Err() != nil
+			})
+			require.ErrorContains(t, waitForCause(t, held), "canceling statement")
+			_, err = blocker.Exec(t.Context(), "ROLLBACK")
+			require.NoError(t, err)
+
+			_, err = c.Acquire(t.Context(), keyOf("orders"), claim.AcquireOptions{Timeout: 200 * time.Millisecond})
+			require.ErrorIs(t, err, claim.ErrHeld)
+			require.NoError(t, held.Release(t.Context()))
+			acquire(t, c, "orders")
+		})
+	}
 }
 
 func TestRelease_TimesOutOnNetworkStall(t *testing.T) {

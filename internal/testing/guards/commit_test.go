@@ -96,6 +96,13 @@ var commitGuards = []guard{
 		test:        "TestIsRecent_FalseAfterALateAck",
 	},
 	{
+		name:        "a lost claim keeps its lock while a commit is in flight",
+		file:        "pkg/claim/keeper.go",
+		snippet:     "commitInFlight := k.now().Before(k.commitDeadline)",
+		replacement: "commitInFlight := false",
+		test:        "TestKeeper_KeepsLockWhileCommitIsInFlight",
+	},
+	{
 		name:        "a signal does not cancel the commit request",
 		file:        "internal/commit/send.go",
 		snippet:     "context.WithoutCancel(ctx)",
