@@ -13,3 +13,9 @@ func WithoutProtection(tb testing.TB, c Claimer, name string) {
 	}
 	c.(validatingClaimer).Claimer.(uuidClaimer).Claimer.(*bakeryClaimer).disabled = off
 }
+
+// AsAutomatic makes an advisory claimer behave as if ModeAuto had selected it. ModeAuto itself rejects a server that
+// other tests share, because their databases have the bakery.
+func AsAutomatic(c Claimer) {
+	c.(validatingClaimer).Claimer.(uuidClaimer).Claimer.(*advisoryClaimer).automatic = true
+}

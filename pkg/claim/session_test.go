@@ -330,6 +330,19 @@ func TestClaim_GracePeriod(t *testing.T) {
 	require.ErrorContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeAdvisory, DSN: db.DSN, Timing: tooLong}), "a lost claim blocks the next writer for only")
 }
 
+// The server frees the table one lease after the last check. The grace period has to fit in before that.
+func TestVerify_LeavesRoomForGracePeriod(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []claim.Mode{claim.ModeAdvisory, claim.ModeColdFront} {
+		db := testenv.Postgres(t)
+		installMode(t, db, mode)
+		held := acquire(t, open(t, claim.Config{Mode: mode, DSN: db.DSN, Timing: claim.Timing{Lease: time.Hour, Grace: 20 * time.Minute}}), "orders")
+		deadline, err := held.Verify(t.Context())
+		require.NoError(t, err)
+		require.WithinDuration(t, time.Now().Add(40*time.Minute), deadline, waitTimeout, mode)
+	}
+}
+
 // A network stall right after the grant is reported as a lost claim, not as a generic failure.
 func TestAcquire_StallAfterGrant(t *testing.T) {
 	testenv.Integration(t)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -74,6 +75,22 @@ func TestUUID_LosingEitherClaimLosesBoth(t *testing.T) {
 		require.ErrorIs(t, err, claim.ErrLost, reference)
 		require.NoError(t, held.Release(t.Context()))
 	}
+}
+
+// Advisory locks in two databases do not exclude each other. If one DSN omits the database, both writers would hold the
+// table.
+func TestUUID_AutoRejectsHolderInOtherDatabase(t *testing.T) {
+	t.Parallel()
+	key := spelledKey("lake")
+	key.UUID = uuid.NewString() // The check covers the whole server, which other tests share.
+	held := acquireKey(t, open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: testenv.Postgres(t).DSN}), key)
+	c := open(t, claim.Config{Mode: claim.ModeAdvisory, DSN: testenv.Postgres(t).DSN})
+	claim.AsAutomatic(c)
+
+	_, err := c.Acquire(t.Context(), key, claim.AcquireOptions{})
+	require.ErrorContains(t, err, "another writer holds this table's claim in database")
+	require.NoError(t, held.Release(t.Context()))
+	acquireKey(t, c, key)
 }
 
 func withoutUUID(key claim.Key) claim.Key {
