@@ -75,7 +75,7 @@ func TestBakeryLock_SkipsOnlyDeadNode(t *testing.T) {
 		"this node has heard from it":                   {DeadPeerQuorum, 3, []sighting{{w, 1, "a"}, {w, 2, "a"}, {0, 1, "b"}, {0, 2, "a"}}, false},
 		"a peer has heard from it":                      {DeadPeerQuorum, 3, []sighting{{w, 1, "a"}, {w, 2, "a"}, {0, 1, "a"}, {0, 2, "b"}}, false},
 		"a peer has watched it for less than a window":  {DeadPeerQuorum, 3, []sighting{{w, 1, "a"}, {almost, 2, "a"}, {0, 1, "a"}, {0, 2, "a"}}, false},
-		"it responds itself":                            {DeadPeerQuorum, 3, []sighting{{w, 1, "a"}, {w, 2, "a"}, {0, 1, "a"}, {0, 2, "a"}, {0, 3, ""}}, false},
+		"it responds itself":                            {DeadPeerQuorum, 3, []sighting{{w, 1, "a"}, {w, 2, "a"}, {0, 1, "a"}, {0, 2, "a"}, {w, 3, "a"}, {0, 3, "a"}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newFakeMesh(t, c.policy, c.nodes)
@@ -260,6 +260,14 @@ func TestBakeryLock_AdmitsNoSecondHolder(t *testing.T) {
 		m := connectFakeMesh(t, db)
 		m.request(2, 3)
 		m.advance(overLease)
+		_, err := m.tryEnter(t.Context())
+		require.ErrorIs(t, err, errWithdrawn)
+	})
+	t.Run("an operator deletes the waiting ticket", func(t *testing.T) {
+		m := connectFakeMesh(t, db)
+		m.request(2, 3)
+		m.exec("DELETE FROM bakery.claims WHERE ticket = $1", m.ticket)
+		m.advance(m.server.cfg.Timing.Probe)
 		_, err := m.tryEnter(t.Context())
 		require.ErrorIs(t, err, errWithdrawn)
 	})
