@@ -142,11 +142,12 @@ func (o *Orphans) addMetadataFiles(l *listing, files []store.Object) {
 // planVersions decides what happens to the table's metadata files that were listed but are not in its metadata log. It
 // returns ErrSkipped if they show that another catalog entry controls the table. If one of them may be the current
 // version of another entry, the files that it references are kept. Otherwise, the metadata files of old versions and
-// failed commits are queued as orphans. otherTrees are the directories of other tables, which it ignores.
+// failed commits are queued as orphans. otherTrees are the directories of other tables. It deletes nothing there, and
+// examines only those that are also a metadata directory of this table.
 func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []string) error {
 	var versions []store.Object
 	for dir, inDir := range l.metadata {
-		if !tablepath.IsUnderAny(dir, otherTrees) {
+		if !tablepath.IsUnderAny(dir, otherTrees) || tablepath.InMetadataDir(o.tbl, inDir[0].Path) {
 			versions = append(versions, inDir...)
 		}
 	}
@@ -160,7 +161,9 @@ func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 
 	// Old versions stay while a version is unresolved: the next run needs them to classify it.
 	if len(verdict.Unresolved) == 0 {
-		o.addMetadataFiles(l, slices.DeleteFunc(verdict.Obsolete, func(file store.Object) bool { return !tablepath.InMetadataDir(o.tbl, file.Path) }))
+		o.addMetadataFiles(l, slices.DeleteFunc(verdict.Obsolete, func(file store.Object) bool {
+			return !tablepath.InMetadataDir(o.tbl, file.Path) || tablepath.IsUnderAny(file.Path, otherTrees)
+		}))
 		return nil
 	}
 

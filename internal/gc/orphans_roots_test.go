@@ -3,6 +3,7 @@ package gc_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -161,6 +162,33 @@ func TestOrphans_NestedTables(t *testing.T) {
 		require.Contains(t, rep.Reason, a.Location()+"/b")
 		require.Contains(t, rep.Reason, a.Location()+"/c")
 	})
+}
+
+// The table stores its metadata within the directory of a nested table. Nothing there may be deleted, but its metadata
+// files still show which files another catalog needs.
+func TestOrphans_MetadataDirectoryInsideNestedTable(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(1).Location()
+	f.Settings["defaults.expire.locations"] = location
+	f.CreateTable(table.Identifier{"ns", "b"}, icebergcatalog.WithLocation(location+"/b"))
+	for _, n := range []string{"1", "2", "3"} {
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{
+			table.WriteMetadataPathKey: location + "/b/outer", "write.metadata.previous-versions-max": "1", "n": n,
+		}))
+	}
+	f.AgeAllFiles()
+	inNested := slices.DeleteFunc(f.AllFiles(), func(path string) bool { return !strings.Contains(path, "/b/") })
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	require.Subset(t, f.AllFiles(), inNested)
+
+	tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 1)
+	f.AgeAllFiles()
+	before := f.AllFiles()
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	f.RequireDeleted(before)
 }
 
 // Other table formats keep their metadata next to their data files, which Iceberg metadata may also
