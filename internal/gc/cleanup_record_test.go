@@ -82,11 +82,14 @@ func TestCleanup_LeavesKeptFiles(t *testing.T) {
 		o := steptest.WithDeleteLimit(maintenance.ExpireOptions{RetainLast: 2}, 1)
 		require.Positive(f.T, mustExpire(f, o).Expire.Files.Left)
 	}
-	rejected := func(f *steptest.Fixture) { // Each of two attempts records its intent.
+	rejected := func(f *steptest.Fixture) { // Two attempts record their intent, and a third fails to.
 		tbl, cleanup := f.Load(), gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop())
 		for range 2 {
 			cleanup.Record(f.T.Context(), tbl, tbl.Metadata().Snapshots()[:4])
 		}
+		canceled, cancel := context.WithCancel(f.T.Context())
+		cancel()
+		cleanup.Record(canceled, tbl, tbl.Metadata().Snapshots()[:4])
 		cleanup.Abandon()
 		cleanup.Close(f.T.Context(), tbl)
 	}
@@ -171,6 +174,62 @@ func TestCleanup_DiscardsCommitThatMayHaveLostATag(t *testing.T) {
 			require.Equal(t, kept, f.Files())
 		})
 	}
+}
+
+// The run was killed before its commit. The log now shows a commit that looks the same, but that meant to keep the files.
+func TestCleanup_DiscardsCommitWhoseBaseHasLeftTheLog(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	base := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
+	kept := f.Files()
+	gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), base, base.Metadata().Snapshots()[:1])
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1"}))
+	removeOldSnapshots(f)
+
+	mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
+	require.Equal(t, kept, f.Files())
+}
+
+// Only the record knows that the files were promised time in the trash, so an outage must not discard it.
+func TestCleanup_KeepsRecordThatCannotBeChecked(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{}, 1)
+	expireWithoutSweep(d.Fixture, 1)
+	d.Settings["defaults.orphans.grace_period"] = "0"
+	d.fault = func(c storetest.Call) error {
+		if c.Op == storetest.Open && strings.HasSuffix(c.Path, ".avro") {
+			return storetest.ErrInjected
+		}
+		return nil
+	}
+	require.Contains(t, strings.Join(mustExpire(d.Fixture, d.step).Notes, " "), "was not resumed")
+
+	d.fault = nil
+	_, err := d.Apply(maintenance.OrphanOptions{})
+	require.NoError(t, err)
+	d.requireCounts(0, 12)
+}
+
+// A metadata file of another catalog makes the sweep check the ownership again. Without an answer, it cannot know which
+// files that catalog needs.
+func TestCleanup_StopsIfSecondOwnershipCheckFails(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{}, 1)
+	second := d.InSecondCatalog()
+	d.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"a": "b"}))
+	fork := tabletest.AppendFiles(t, second.Load(), 1, 1).MetadataLocation()
+	before := d.AllFiles()
+	d.fault = func(c storetest.Call) error {
+		if d.Catalog.Commits > 0 && c.Path == fork {
+			return storetest.ErrInjected
+		}
+		return nil
+	}
+
+	_, err := d.Apply(d.step)
+	d.RequireDeleted(before)
+	require.ErrorIs(t, err, outcome.ErrPartial)
+	require.Len(t, d.Load().Metadata().Snapshots(), 1)
 }
 
 // The catalog was restored from a backup after the commit, so the expired snapshot is live again.

@@ -1,6 +1,8 @@
 package gc_test
 
 import (
+	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -49,6 +51,24 @@ func TestOrphans_SkipsTableWithMissingFiles(t *testing.T) {
 			require.NoFileExists(t, orphan)
 		})
 	}
+}
+
+// Only a limited number of files is looked up to confirm a loss. Healthy files must not use up that limit.
+func TestOrphans_FindsCorruptPathAmongManyExternalFiles(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	location := f.CreateWithFiles(1).Location()
+	var paths []string
+	for i := range 101 {
+		paths = append(paths, f.WriteOrphan(f.Dir, fmt.Sprintf("landing/%03d/a.parquet", i), steptest.TenDays))
+	}
+	f.CommitUnchecked(nil, dataFilesAt(t, paths...)...)
+	actual := f.WriteOrphan(location, "data/a.parquet", steptest.TenDays)
+	require.NoError(t, os.Rename(paths[100], actual))
+
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.ErrorIs(t, err, outcome.ErrBroken)
+	require.FileExists(t, actual)
 }
 
 // Files that another writer expires and deletes during the listing do not count as missing.
@@ -139,6 +159,48 @@ func TestOrphans_SkipsTableWhoseLiveFilesAreListedUnderOtherNames(t *testing.T) 
 			require.Zero(t, rep.Orphans.Deleted)
 		})
 	}
+}
+
+// A missing file of an older snapshot does not stop the step, so a failed lookup must not count as proof of that.
+func TestOrphans_KeepsFileOfOlderSnapshotBehindSymlink(t *testing.T) {
+	t.Parallel()
+	var lookupErr error
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.Stat && strings.HasSuffix(c.Path, "/link/a.parquet") {
+			return storetest.Fault{Err: lookupErr}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	actual := f.WriteOrphan(f.CreateWithFiles(1).Location(), "data/moved/a.parquet", steptest.TenDays)
+	link := filepath.Join(actual, "../../link")
+	require.NoError(t, os.Symlink("moved", link))
+	file := dataFilesAt(t, link+"/a.parquet")
+	f.CommitUnchecked(nil, file...)
+	f.CommitUnchecked(file)
+
+	for _, lookupErr = range []error{nil, storetest.ErrInjected} {
+		_, err := f.Apply(maintenance.OrphanOptions{})
+		require.ErrorIs(t, err, cmp.Or(lookupErr, outcome.ErrSkipped))
+		require.FileExists(t, actual)
+	}
+}
+
+// An archived file could not be restored from the trash, so it is deleted only if the operator has turned that off.
+func TestOrphans_KeepsArchivedFileIfTheTrashIsUsed(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return listEditingBackend{b, func(o *store.Object) { o.IsArchived = strings.HasSuffix(o.Path, "/archived.parquet") }}
+	}})
+	location := f.CreateTable(f.Ident).Location()
+	archived, orphan := f.WriteOrphan(location, "data/archived.parquet", steptest.TenDays), f.WriteOrphan(location, "data/stray.parquet", steptest.TenDays)
+	before := f.AllFiles()
+
+	f.TrashOrphans()
+	f.RequireDeleted(before, orphan)
+
+	_, err := f.Apply(steptest.WithGracePeriod(0))
+	require.NoError(t, err)
+	f.RequireDeleted(before, orphan, archived)
 }
 
 // Hidden directories hold the unfinished work of other tools. Only those of a partition field belong to the table.

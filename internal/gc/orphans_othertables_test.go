@@ -56,6 +56,28 @@ func TestOrphans_TableRenamedDuringTheRunIsNotDropped(t *testing.T) {
 	}
 }
 
+// The renamed table may still write data here, and only a search of the whole catalog finds it.
+func TestOrphans_FindsRenamedTableInLargeCatalog(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	old, renamed := f.CreateWithFiles(1), table.Identifier{"zz", "renamed"}
+	require.NoError(t, f.Catalog.Client().DropTable(t.Context(), f.Ident))
+	f.RegisterMetadata(renamed, old.MetadataLocation())
+	f.WriteOrphan(f.CreateTable(f.Ident).Location(), "data/of-renamed.parquet", 0)
+	f.AgeAllFiles()
+
+	names := []table.Identifier{f.Ident, renamed}
+	for i := range 250 {
+		names = append(names, table.Identifier{"ns", fmt.Sprint("nearer", i)})
+	}
+	index := &ownership.Index{}
+	index.AddListing(names)
+	owner := ownership.NewChecker(ownership.Options{Catalog: f.Catalog, Index: index}, newOwnerOf(f).Reload)
+
+	plan := gc.NewOrphans(owner, gc.OrphanOptions{OlderThan: gc.MinOrphanAge, TrashDroppedTables: true}, zerolog.Nop())
+	require.ErrorContains(t, plan.Find(t.Context(), f.Load()), "table zz.renamed also stores files")
+}
+
 // An earlier table in the location may have been moved to another catalog, or be hidden by a gap in the search.
 func TestOrphans_KeepsFilesOfEarlierTableUntilItCountsAsDropped(t *testing.T) {
 	t.Parallel()

@@ -60,6 +60,15 @@ func TestPurge_WaitsUntilSecondNameIsKnownToBeGone(t *testing.T) {
 	second := table.Identifier{"ns", "second"}
 	f.RegisterMetadata(second, tbl.MetadataLocation())
 
+	dryRun := func(want error) { // It neither records the second name, nor forgets it.
+		t.Helper()
+		before := f.Files()
+		_, err := gc.PurgeTrash(t.Context(), newOrphansChecker(f), tbl, gc.PurgeOptions{DryRun: true})
+		require.ErrorIs(t, err, want)
+		require.Equal(t, before, f.Files())
+	}
+	dryRun(outcome.ErrSkipped)
+
 	// Only a dry run may skip checks, even with MetadataOnly.
 	_, err := gc.PurgeTrash(t.Context(), newOrphansChecker(f), tbl, gc.PurgeOptions{MetadataOnly: true})
 	require.ErrorContains(t, err, "ns.second")
@@ -72,5 +81,6 @@ func TestPurge_WaitsUntilSecondNameIsKnownToBeGone(t *testing.T) {
 
 	f.Commit.Catalog = f.Catalog
 	require.NoError(t, f.Catalog.Client().DropTable(t.Context(), second))
+	dryRun(nil)
 	require.Equal(t, 1, f.TrashOrphans().Trash.Purged)
 }

@@ -333,6 +333,24 @@ func TestExpire_DeletesNothingIfTheCatalogForbidsIt(t *testing.T) {
 	f.RequireDeleted(before)
 }
 
+// The files were reported as kept. A record of them could not be removed, and would have them deleted later.
+func TestExpire_RecordsNothingIfTheCatalogForbidsDeletes(t *testing.T) {
+	t.Parallel()
+	d := newDeadFiles(t, maintenance.ExpireOptions{}, 1)
+	d.Catalog.AfterLoad = func(tbl *table.Table) *table.Table { return withDeletesDisabled(d.Fixture, tbl) }
+	d.fault = func(c storetest.Call) error {
+		if c.Op == storetest.Delete {
+			return os.ErrPermission
+		}
+		return nil
+	}
+	require.Len(t, mustExpire(d.Fixture, d.step).Expire.Snapshots, 2)
+
+	d.Catalog.AfterLoad, d.fault = nil, nil
+	mustExpire(d.Fixture, d.step)
+	d.requireCounts(12, 0)
+}
+
 // An expired snapshot can name any file as its data file or its statistics file.
 func TestExpire_KeepsLiveMetadataThatExpiredSnapshotsName(t *testing.T) {
 	t.Parallel()
@@ -362,7 +380,13 @@ func TestExpire_KeepsLiveMetadataThatExpiredSnapshotsName(t *testing.T) {
 // Only the older snapshot still references the manifests that the head's manifest list has lost.
 func TestAuditHeads_RejectsListThatLostManifests(t *testing.T) {
 	t.Parallel()
-	f := steptest.New(t, steptest.Options{})
+	var unreadable string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Op == storetest.Open && c.Path == unreadable {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
 	older := *f.CreateWithFiles(1).CurrentSnapshot()
 	tbl := tabletest.AppendFiles(t, f.Load(), 1, 1)
 	require.NoError(t, gc.AuditHeads(t.Context(), tbl, []table.Snapshot{older}))
@@ -370,4 +394,8 @@ func TestAuditHeads_RejectsListThatLostManifests(t *testing.T) {
 	victim := f.Victim()
 	victim.Write(tbl.CurrentSnapshot().ManifestList, victim.Read(older.ManifestList))
 	require.ErrorIs(t, gc.AuditHeads(t.Context(), tbl, []table.Snapshot{older}), outcome.ErrIntegrity)
+
+	// A failed read must not hide the loss.
+	unreadable = tbl.CurrentSnapshot().ManifestList
+	require.ErrorIs(t, gc.AuditHeads(t.Context(), loadWithFaults(f), []table.Snapshot{older}), storetest.ErrInjected)
 }
