@@ -329,6 +329,18 @@ func TestMove_DeletesOnlyWhatCanBeRestored(t *testing.T) {
 		"the version cannot be recorded": {isKept: true, change: func(b *bucket) {
 			b.fail = func(c storetest.Call) bool { return c.Op == storetest.Create && strings.Contains(c.Path, "/versions/") }
 		}},
+		"the copy fails, and one lookup misses the file": {isKept: true, change: func(b *bucket) {
+			b.deniesVersions = true
+			hasFailed := map[string]bool{}
+			b.fail = func(c storetest.Call) bool {
+				if c.Op == storetest.Copy {
+					hasFailed[c.Path], b.failure = true, storetest.ErrInjected
+					return true
+				}
+				b.failure = fs.ErrNotExist
+				return c.Op == storetest.Stat && hasFailed[c.Path]
+			}
+		}},
 		"the trash cannot be listed": {isKept: true, change: func(b *bucket) {
 			b.fail = func(c storetest.Call) bool { return c.Op == storetest.List }
 		}},
@@ -367,12 +379,14 @@ func TestFind_ReturnsNewestCopyOrAnError(t *testing.T) {
 	for _, run := range []string{"20200101T000000Z-a", newest, "20200102T000000Z-a"} {
 		b.put(b.trash.Dir() + "/" + run + "/table/data/a.trashed")
 	}
+	b.put(b.trash.Dir() + "/" + newest + "/table/data/unrelated.trashed")
 	b.put(b.trash.Dir() + "/20200102T000000Z-a/versions/corrupt.json")
 
 	for _, b.isReversed = range []bool{false, true} {
 		found, err := b.trash.Find(t.Context(), []string{path})
 		require.ErrorContains(t, err, "corrupt.json")
 		require.Equal(t, newest, found[path].Run)
+		require.Len(t, found, 1, "callers count the results to learn whether a file has no copy")
 	}
 
 	b.fail = func(c storetest.Call) bool { return c.Op == storetest.List }
@@ -393,4 +407,17 @@ func TestProbe_OnlyLastingDenialRulesOutTheTrash(t *testing.T) {
 		require.ErrorIs(t, err, cause)
 		require.Equal(t, isUnavailable, errors.Is(err, trash.ErrUnavailable), err)
 	}
+}
+
+// A dry run must change nothing, not even the probe of a concurrent run.
+func TestProbe_ReadOnly(t *testing.T) {
+	t.Parallel()
+	b := newBucket(t)
+	probe := b.local(b.put(b.trash.Dir() + "/probe"))
+	require.NoError(t, b.trash.Probe(t.Context(), true))
+	require.FileExists(t, probe)
+
+	require.NoError(t, os.Remove(probe))
+	require.NoError(t, b.trash.Probe(t.Context(), true))
+	require.NoFileExists(t, probe)
 }
