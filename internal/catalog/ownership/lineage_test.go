@@ -185,6 +185,7 @@ func TestCheck_ClassifiesStoredVersions(t *testing.T) {
 
 	copied, hadoop4 := v1.storedAs("copy/metadata/00001-a.metadata.json"), v4.storedAs("t/metadata/v4.metadata.json")
 	foreign3 := committed(3, "c").with(otherUUID)
+	withoutUUID := committed(1, "c").with(object{"table-uuid": nil})
 	nested := v5.storedAs("t/metadata/new/00005-a.metadata.json").withPath(table.WriteMetadataPathKey, "t/metadata/new")
 	const hint = "t/metadata/version-hint.text"
 
@@ -205,14 +206,18 @@ func TestCheck_ClassifiesStoredVersions(t *testing.T) {
 		"another table has overwritten a logged file": {
 			current: v5, stored: list{foreign3, committed(4, "a", foreign3).with(otherUUID)},
 		},
+		"another table has logged a file from before it had a UUID": {
+			current: v5, stored: list{withoutUUID, committed(2, "c", withoutUUID).with(otherUUID)},
+		},
 
 		// A fork may be the current version of another entry, until a writer shows that it uses this one.
-		"a fork before a later write":          {current: committed(6, "a", v4).writtenAt(6), stored: list{v4, fork5}, obsolete: list{fork5}},
-		"a fork long after the last write":     {current: v5.writtenAt(5), stored: list{v4, fork7}, unresolved: list{fork7}},
-		"a fork that has the last write too":   {current: v5.writtenAt(5), stored: list{v4, fork5}, unresolved: list{fork5}},
-		"a fork without snapshots":             {current: v5, stored: list{v4, withoutRows}, unresolved: list{withoutRows}},
-		"a fork that has no manifest lists":    {current: v5, stored: list{v4, withoutList}, unresolved: list{withoutList}},
-		"a fork on which a commit then failed": {current: v5, stored: list{fork3, failed}, obsolete: list{failed}, unresolved: list{fork3}},
+		"a fork before a later write":                       {current: committed(6, "a", v4).writtenAt(6), stored: list{v4, fork5}, obsolete: list{fork5}},
+		"a fork long after the last write":                  {current: v5.writtenAt(5), stored: list{v4, fork7}, unresolved: list{fork7}},
+		"a fork that has the last write too":                {current: v5.writtenAt(5), stored: list{v4, fork5}, unresolved: list{fork5}},
+		"a fork without snapshots":                          {current: v5, stored: list{v4, withoutRows}, unresolved: list{withoutRows}},
+		"a fork that has no manifest lists":                 {current: v5, stored: list{v4, withoutList}, unresolved: list{withoutList}},
+		"a fork on which a commit then failed":              {current: v5, stored: list{fork3, failed}, obsolete: list{failed}, unresolved: list{fork3}},
+		"a fork that has expired a write from a fast clock": {current: v4.writtenAt(5), stored: list{withoutRows}, unresolved: list{withoutRows}},
 
 		// A commit would hide the newer version from the writer that made it.
 		"a newer version without a metadata log": {current: v5, stored: list{committed(6, "b").writtenAt(6)}, commits: true, stops: "may be stale"},
@@ -232,6 +237,10 @@ func TestCheck_ClassifiesStoredVersions(t *testing.T) {
 		"a hint that later versions have left behind": {
 			current: committed(5, "a", hadoop4).storedAs("t/new/v5.metadata.json").writtenAt(5),
 			stored:  list{hadoop4.writtenAt(4)}, files: map[string]string{hint: "4"}, stops: "old version v4",
+		},
+		"a hint, and a copy that has made an earlier version look newer": {
+			current: committed(9, "a", committed(8, "a")).writtenAt(9), files: map[string]string{hint: "4"}, stops: "old version v4",
+			stored: list{hadoop4.writtenAt(4), committed(6, "a").storedAs("t/metadata/v3.metadata.json").with(lostList)},
 		},
 		"a hint to the current version, which has lost its manifest list": {
 			current: v5.with(lostList), files: map[string]string{hint: "00005-a"}, stops: "version-hint.text",
@@ -330,6 +339,8 @@ func TestFindDiscardable_RejectsFilesInUse(t *testing.T) {
 	require.NoError(t, discard(current, failed, &fakeCatalog{}))
 	require.ErrorIs(t, discard(current, current, &fakeCatalog{}), outcome.ErrUsage)
 	require.ErrorIs(t, discard(current, base, &fakeCatalog{}), outcome.ErrUsage)
+	onNessie := current.with(object{"properties": object{"nessie.commit.id": "2e1cfa82"}})
+	require.ErrorIs(t, discard(onNessie, failed, &fakeCatalog{}), outcome.ErrUsage, "the file may be the head of another Nessie branch")
 	require.ErrorContains(t, discard(current.storedAs("copy/metadata/00003-a.metadata.json"), failed, &fakeCatalog{}), "seems to be a copy")
 	require.ErrorContains(t, discard(current, failed, &fakeCatalog{names: numbered("ns.a%d", 300), other: l.table("zz.alias", failed)}), "zz.alias")
 	require.ErrorIs(t, discard(current, failed, &fakeCatalog{entryErr: storetest.ErrInjected}), storetest.ErrInjected)

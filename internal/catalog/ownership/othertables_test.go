@@ -31,11 +31,15 @@ func TestFindOtherTables(t *testing.T) {
 		own           version // By default, its history begins at hour 10.
 		others        list
 		isPredecessor bool
+		isOwn         bool // The files are no other table's.
 		nested        string
 	}{
 		"last written before this table began": {others: list{first, other(12, first).writtenAt(1)}, isPredecessor: true},
 		"a failed attempt to create the table": {others: list{other(11)}, isPredecessor: true},
 		"in a directory of its own":            {others: list{inside}, nested: "t/sub"},
+		"new, with its data elsewhere":         {others: list{inside.writtenAt(0).withPath(table.WriteDataPathKey, "u")}, nested: "t/sub"},
+		"new, in an extra location":            {others: list{other(11).storedAs("shared/t/metadata/v1.metadata.json").locatedIn("shared/t")}, nested: "shared/t"},
+		"an old version without a UUID":        {others: list{committed(1, "a").with(object{"table-uuid": nil})}, isOwn: true},
 
 		"written since this table began":            {others: list{first, continued}},
 		"written since this table's first snapshot": {own: committed(20, "a").writtenAt(10), others: list{first, continued}},
@@ -72,6 +76,9 @@ func TestFindOtherTables(t *testing.T) {
 				require.NoError(t, err)
 				require.Len(t, found.Predecessors, 1)
 				require.False(t, found.Predecessors[0].IsDeclared)
+			case c.isOwn:
+				require.NoError(t, err)
+				require.Empty(t, found.Predecessors)
 			case c.nested != "":
 				require.NoError(t, err)
 				require.Equal(t, []string{l.root + c.nested}, slices.Collect(maps.Keys(found.Nested)))

@@ -163,6 +163,8 @@ type fakeCatalog struct {
 	names []string
 	other *table.Table
 
+	emptyNamespaces int // how many namespaces without tables a walk visits first
+
 	walkErr, loadErr, entryErr error // loadErr does not apply to headers.
 	beforeHeader               func(ctx context.Context)
 }
@@ -202,6 +204,9 @@ func (c *fakeCatalog) ListTables(ctx context.Context, namespace table.Identifier
 }
 
 func (c *fakeCatalog) Walk(ctx context.Context, within func(table.Identifier) bool) iter.Seq2[table.Identifier, error] {
+	for _, name := range numbered("empty%d", c.emptyNamespaces) {
+		within(table.Identifier{name})
+	}
 	return c.list(cmp.Or(ctx.Err(), c.walkErr), within)
 }
 
@@ -250,6 +255,8 @@ func TestIndex_FindsSecondName(t *testing.T) {
 		"a shorter name in a large namespace":      {names: siblings, other: l.table("ns.event", same)},
 		"the same name in another namespace":       {names: siblings, other: l.table("zz.events", same)},
 		"a sibling in a large catalog":             {names: numbered("aa.events%d", 300), other: l.table("ns.zz", same)},
+		"a sibling among many empty namespaces":    {emptyNamespaces: 150, other: l.table("ns.zz", same)},
+		"early in a namespace too large to list":   {names: append([]string{"ns.events_old"}, numbered("ns.a%d", 24_000)...), other: l.table("ns.events_old", same)},
 		"moved, with its history still here":       {other: l.table("ns.zz", moved)},
 		"moved, and unavailable for a closer look": {other: l.table("ns.zz", moved), loadErr: rest.ErrServiceUnavailable},
 		"forbidden for a closer look":              {other: far, loadErr: rest.ErrForbidden},
