@@ -172,6 +172,14 @@ func createWithHistory(f *steptest.Fixture) string {
 	return strings.TrimPrefix(file[0].FilePath(), "file://")
 }
 
+// commitLostDelete commits a position delete for a data file that an earlier commit has removed.
+func commitLostDelete(f *steptest.Fixture) {
+	tbl := tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(50, 2))
+	late := new(tabletest.StaleWriter).Delete(f.T, tbl, 50)
+	f.CommitUnchecked(steptest.CurrentFiles(f.T, tbl))
+	late.Commit(f.T, f.Load())
+}
+
 // writeDueCopy puts a copy whose grace period has ended into the table's trash, and returns its path.
 func writeDueCopy(f *steptest.Fixture) string {
 	return f.WriteOrphan(f.Load().Location(), "_compactor/trash/20200101T000000Z-a_1h/table/data/a.parquet.trashed", steptest.TenDays)
@@ -228,12 +236,7 @@ func TestExpire_KeepsHistoryAndTrashIfUnsafe(t *testing.T) {
 				f.Victim().Truncate(retained)
 			},
 		},
-		"only the history shows a lost delete": {want: outcome.ErrBroken, setup: func(f *steptest.Fixture) {
-			tbl := tabletest.Append(f.T, f.Load(), tabletest.SequentialRows(50, 2))
-			late := new(tabletest.StaleWriter).Delete(f.T, tbl, 50)
-			f.CommitUnchecked(steptest.CurrentFiles(f.T, tbl))
-			late.Commit(f.T, f.Load())
-		}},
+		"only the history shows a lost delete": {want: outcome.ErrBroken, setup: commitLostDelete},
 		"only a rollback fixes the head": {want: outcome.ErrBroken, setup: func(f *steptest.Fixture) {
 			f.CommitUnchecked(nil, steptest.CurrentFiles(f.T, f.Load())...)
 		}},
@@ -265,6 +268,21 @@ func TestExpire_KeepsHistoryAndTrashIfUnsafe(t *testing.T) {
 			require.Zero(t, f.Claim.Acquired())
 		})
 	}
+}
+
+// The first plan removes only a tag, so it has not searched the history. A concurrent commit then lets a snapshot expire.
+func TestExpire_FindsLostDeleteUnderTheClaim(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	first := f.CreateWithFiles(1).CurrentSnapshot().SnapshotID
+	commitLostDelete(f)
+	f.CommitUpdates(table.NewSetSnapshotRefUpdate("old", first, table.TagRef, 1, 0, 0))
+	f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { tabletest.AppendFiles(t, f.Load(), 1, 1) }}
+
+	_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 4})
+	require.ErrorIs(t, err, outcome.ErrBroken)
+	require.Equal(t, 1, f.Claim.Acquired())
+	require.Len(t, f.Load().Metadata().Snapshots(), 5)
 }
 
 // Neither the deletes that an earlier run has left nor the trash are an exception, even on a full store.

@@ -159,6 +159,18 @@ func TestPlanExpiration_RetainsRolledBackHeadAsLongAsMain(t *testing.T) {
 	}
 }
 
+// A tag is no branch. Its recent ancestor stays, even behind a snapshot that a slow clock has made look old.
+func TestPlanExpiration_RetainsRecentAncestorOfTag(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	meta := timeline{summaries: make([]iceberg.Properties, 4), days: []int{10, 1, 10, 10}, branches: map[string]int{"main": 1}}.metadata(t, now)
+	tagged := withUpdates(t, table.New(table.Identifier{"n", "t"}, meta, "", nil, nil), table.NewSetSnapshotRefUpdate("v1", 4, table.TagRef, 0, 0, 0))
+
+	plan, err := planExpiration(tagged.Metadata(), Options{OlderThan: 5 * day}, now)
+	require.NoError(t, err)
+	require.Equal(t, []int64{3}, plan.ids())
+}
+
 // Publishing a branch fast-forwards main, which fails if a snapshot after the head of main has expired.
 func TestPlanExpiration_RetainsUnpublishedCommits(t *testing.T) {
 	t.Parallel()
