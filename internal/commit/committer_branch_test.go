@@ -190,13 +190,52 @@ func TestOnBranch_ResolvesOutcome(t *testing.T) {
 					files = f.Files()
 				}
 
-				_, err := runOnAudit(f, "compact")
+				rep, err := runOnAudit(f, "compact")
 				require.ErrorIs(t, err, c.want)
+				require.Equal(t, 1, rep.Rounds[0].Attempts, "after a needless conflict, the request would be sent without a check of the branch")
 				require.Equal(t, 1, f.Catalog.Commits)
 				require.Equal(t, files, f.Files())
 			})
 		})
 	}
+}
+
+// The check before the last retry finds that the branch has moved, but the throttled request itself has moved it.
+func TestOnBranch_LateRequestIsNoConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(1)
+		f.AppendToBranch(steptest.AuditBranch, 100)
+		gateway := &delayingCatalog{Catalog: f.Catalog, response: tooManyRequests(0)}
+		f.Commit.Catalog, f.Commit.MaxAttempts = gateway, 2
+		f.Catalog.BeforeCommit = func() { f.AfterRoundLoads(func() { require.NoError(t, gateway.deliver()) }) }
+
+		rep, err := runOnAudit(f, "compact")
+		require.NoError(t, err)
+		require.Equal(t, 1, f.Catalog.Commits)
+		require.Equal(t, history.Head(f.LoadAudit()), rep.Rounds[0].SnapshotID)
+	})
+}
+
+// The third conflict is followed by a backoff. A request that ignored what happens meanwhile would restore the old
+// retention, and snapshots that have to stay would expire.
+func TestOnBranch_RetentionChangesDuringBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		f.CreateWithFiles(1)
+		f.AppendToBranch(steptest.AuditBranch, 100)
+		f.Catalog.BeforeCommit = func() {
+			f.AppendToBranch(steptest.AuditBranch, 1000*f.Catalog.Commits)
+			if f.Catalog.Commits == 3 {
+				f.Catalog.BeforeCommit = nil
+				f.AfterRoundLoads(func() { setAuditRetention(f) })
+			}
+		}
+
+		_, err := runOnAudit(f, "compact")
+		require.NoError(t, err)
+		require.Equal(t, new(7), f.LoadAudit().Metadata().Ref().MinSnapshotsToKeep)
+	})
 }
 
 func TestOnBranch_InheritsStatisticsOfItsAncestors(t *testing.T) {

@@ -118,6 +118,7 @@ func TestYield_AtOnceToAStaleWriter(t *testing.T) {
 			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, 6, rep.Rewritten.FilesIn)
+			require.Equal(t, 1, rep.Rounds[0].Yields, "after a few needless yields, the rewrite would commit ahead of waiting writers")
 			require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 		})
 	}

@@ -3,6 +3,8 @@ package commit_test
 import (
 	"context"
 	"io/fs"
+	"os"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -13,11 +15,24 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/catalog"
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/maintenance"
 )
+
+// lateClaimer is the Claimer of a run whose time ends at its first commit, and whose other writers are slow. From then
+// on, only a wait that ignores the deadline is long enough.
+type lateClaimer struct{ f *steptest.Fixture }
+
+func (c lateClaimer) Acquire(ctx context.Context, req commit.ClaimRequest) (commit.Claim, error) {
+	if c.f.Catalog.Commits > 0 && !req.Finishing {
+		return nil, outcome.ErrClaimHeld
+	}
+	return c.f.Claim.Acquire(ctx, req)
+}
 
 // A writer reads the table before a rewrite commits, and deletes a row of a replaced file afterward. No later run could
 // rebase that delete, so the row would come back for good if the step stopped watching.
@@ -39,6 +54,23 @@ func TestWatchLateDeletes_KeepsWatching(t *testing.T) {
 				func() { update.Commit(f.T, f.Load()) },
 				func() {},
 			}
+		}},
+		"if the snapshot that the last round reads expires": {delay: 5 * time.Second, prepare: func(f *steptest.Fixture, w *tabletest.StaleWriter) []func() {
+			w.Delete(f.T, f.Load(), 0).Commit(f.T, f.Load())
+			f.Catalog.AfterLoad = func(tbl *table.Table) *table.Table {
+				if head := tbl.CurrentSnapshot(); f.Catalog.Commits > 0 && history.StepOf(head) == "" {
+					f.Catalog.AfterLoad = nil
+					f.AppendToBranch(table.MainBranch, 100)
+					f.CommitUpdates(table.NewRemoveSnapshotsUpdate([]int64{head.SnapshotID}, false))
+					require.NoError(f.T, os.Remove(strings.TrimPrefix(head.ManifestList, "file://")))
+				}
+				return tbl
+			}
+			return []func(){func() { f.AppendToBranch(table.MainBranch, 200) }}
+		}},
+		"behind a slow writer, although the time is up": {prepare: func(f *steptest.Fixture, _ *tabletest.StaleWriter) []func() {
+			f.Commit.Claimer = lateClaimer{f}
+			return nil
 		}},
 		"while replication lags, although the time is up": {prepare: func(f *steptest.Fixture, _ *tabletest.StaleWriter) []func() {
 			started := time.Now()
@@ -78,6 +110,14 @@ func TestWatchLateDeletes_KeepsWatching(t *testing.T) {
 				_, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
 				require.ErrorIs(t, err, test.want)
 				require.Empty(t, tabletest.Rows(t, f.Load(), table.WithRowFilter(iceberg.EqualTo(iceberg.Reference("id"), int64(4)))))
+
+				var rounds []string
+				for _, s := range f.Load().Metadata().Snapshots() {
+					if round := s.Summary.Properties[history.KeyRound]; round != "" {
+						require.NotContains(t, rounds, round, "after a lost response, one commit could be mistaken for the other")
+						rounds = append(rounds, round)
+					}
+				}
 			})
 		})
 	}

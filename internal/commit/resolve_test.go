@@ -186,6 +186,25 @@ func TestResolve_LateRequest(t *testing.T) {
 				}
 			}
 		}, 1},
+		"after a reload has not found the table": {"bad gateway", func(f *steptest.Fixture, deliver func()) {
+			started, away := time.Now(), table.Identifier{"ns", "away"}
+			f.Catalog.BeforeCommit = func() { renameTable(f, f.Ident, away) }
+			f.Catalog.BeforeLoad = func() {
+				if time.Since(started) > time.Second {
+					f.Catalog.BeforeLoad = nil
+					renameTable(f, away, f.Ident)
+					deliver()
+				}
+			}
+		}, 1},
+		"shortly after a conflict": {"conflict", func(f *steptest.Fixture, deliver func()) {
+			started := time.Now()
+			f.Catalog.BeforeLoad = func() {
+				if time.Since(started) > time.Second/2 {
+					deliver()
+				}
+			}
+		}, 1},
 		"while the round waits for the claim": {"throttled", func(f *steptest.Fixture, deliver func()) {
 			f.Commit.MaxHold = time.Hour
 			f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() {
@@ -193,6 +212,10 @@ func TestResolve_LateRequest(t *testing.T) {
 					deliver()
 				}
 			}}
+		}, 1},
+		"after the last retry": {"throttled", func(f *steptest.Fixture, deliver func()) {
+			f.Commit.MaxAttempts = 1
+			f.Catalog.BeforeCommit = deliver
 		}, 1},
 		"after the last retry and a failed reload": {"throttled", func(f *steptest.Fixture, deliver func()) {
 			f.Commit.MaxAttempts = 1
@@ -308,11 +331,15 @@ func inconclusiveResponses() map[string]*catalog.CommitError {
 	return responses
 }
 
+func renameTable(f *steptest.Fixture, from, to table.Identifier) {
+	direct := f.OpenCatalog(nil)
+	_, err := direct.Client().RenameTable(storetest.Context(f.T.Context(), direct.Store()), from, to)
+	require.NoError(f.T, err)
+}
+
 // renameAndRecreate renames the fixture's table and creates another table under its name.
 func renameAndRecreate(f *steptest.Fixture, renamed table.Identifier) {
-	direct := f.OpenCatalog(nil)
-	_, err := direct.Client().RenameTable(storetest.Context(f.T.Context(), direct.Store()), f.Ident, renamed)
-	require.NoError(f.T, err)
+	renameTable(f, f.Ident, renamed)
 	tabletest.AppendFiles(f.T, f.CreateTable(f.Ident, icebergcatalog.WithLocation("file://"+f.Dir+"/warehouse/new")), 1, 2)
 }
 

@@ -301,6 +301,31 @@ func TestCommit_RefusesUnsafeWork(t *testing.T) {
 	require.Equal(t, *before.CurrentSnapshot().ParentSnapshotID, f.Load().CurrentSnapshot().SnapshotID)
 }
 
+// A round that has lost its claim must not start another attempt, even if its work ignores cancellation.
+func TestCommit_NoRetryAfterClaimLoss(t *testing.T) {
+	for response, want := range map[string]error{"conflict": outcome.ErrConflict, "throttled": outcome.ErrClaimLost} {
+		synctest.Test(t, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{})
+			f.CreateWithSnapshots(2)
+			f.Commit.MaxHold = time.Hour // A backoff then releases the claim.
+			f.Catalog.NextCommitErr = inconclusiveResponses()[response]
+			f.Catalog.BeforeCommit = func() {
+				f.AppendToBranch(table.MainBranch, 100)
+				f.Claim.Revoke()
+				synctest.Wait()
+			}
+
+			stagings := 0
+			err := commitRollback(t.Context(), commit.Begin(f.Commit, "test", f.Load()), func(w *rollback) {
+				w.edit = func(*table.TableCommit) { stagings++ }
+			})
+			require.ErrorIs(t, err, want, response)
+			require.Equal(t, 1, stagings, response)
+			require.Equal(t, 1, f.Claim.Acquired(), response)
+		})
+	}
+}
+
 // Steps send a reduced request after such an error, which is safe only if the first request was not applied.
 func TestIsUnsupportedUpdate_RequiresADefiniteRejection(t *testing.T) {
 	require.True(t, commit.IsUnsupportedUpdate(&catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest}))

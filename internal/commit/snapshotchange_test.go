@@ -1,13 +1,19 @@
 package commit
 
 import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/apache/iceberg-go"
+	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/result"
 )
 
@@ -38,6 +44,21 @@ func TestSnapshotChange_IsApplied(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, test.want, applied, name)
 	}
+}
+
+// A manifest that cannot be read is no evidence that a commit was applied.
+func TestReferencesAny_UnreadableManifest(t *testing.T) {
+	dir := t.TempDir()
+	s := table.Snapshot{SnapshotID: 1, ManifestList: filepath.Join(dir, "list.avro")}
+	missing := iceberg.NewManifestFile(1, filepath.Join(dir, "missing.avro"), 1, 0, s.SnapshotID).AddedFiles(1).Build()
+	var list bytes.Buffer
+	require.NoError(t, iceberg.WriteManifestList(1, &list, s.SnapshotID, nil, nil, 0, []iceberg.ManifestFile{missing}))
+	require.NoError(t, os.WriteFile(s.ManifestList, list.Bytes(), 0o600))
+
+	found, err := referencesAny(t.Context(), manifest.Reader{Storage: icebergio.LocalFS{}}, s, nil, map[string]bool{})
+	require.ErrorIs(t, err, fs.ErrNotExist)
+	require.ErrorContains(t, err, "missing.avro")
+	require.False(t, found)
 }
 
 // The label tells the commits of a run apart, and tells later runs which snapshots are compactions.

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 )
@@ -18,6 +19,9 @@ func TestCheckPublished_WaitsForJobs(t *testing.T) {
 	audit := func(id int64) map[string]table.SnapshotRef {
 		return map[string]table.SnapshotRef{"audit": {SnapshotID: id, SnapshotRefType: table.BranchRef}}
 	}
+	oldCompaction := overwrite(3, 2, iceberg.Properties{history.KeyRunID: "earlier", history.KeyRound: "1"})
+	oldCompaction.TimestampMs -= 2 * history.MaxJobDuration.Milliseconds() // A write of that age would count as abandoned.
+
 	for name, test := range map[string]struct {
 		written table.Snapshot
 		refs    map[string]table.SnapshotRef
@@ -27,6 +31,7 @@ func TestCheckPublished_WaitsForJobs(t *testing.T) {
 		"a branch is ahead of main":      {written: overwrite(3, 2, nil), refs: audit(3), waits: true},
 		"a branch has diverged":          {written: overwrite(3, 1, nil), refs: audit(3)},
 		"an idle branch of a WAP table":  {written: overwrite(3, 1, nil), refs: audit(2), usesWAP: true, waits: true},
+		"an idle branch was compacted":   {written: oldCompaction, refs: audit(3), usesWAP: true, waits: true},
 		"an idle branch of other tables": {written: overwrite(3, 1, nil), refs: audit(2)},
 		"an overwrite is staged on main": {written: overwrite(3, 2, iceberg.Properties{"wap.id": "job"}), waits: true},
 		"an overwrite is outdated":       {written: overwrite(3, 1, iceberg.Properties{"wap.id": "job"})},
