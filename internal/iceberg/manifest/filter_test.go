@@ -178,6 +178,27 @@ func TestFilter_DiscardsResultWithoutAKeptFile(t *testing.T) {
 	require.Equal(t, files[1].FilePath(), fx.entries(kept[0].Manifest(2))[0].DataFile().FilePath())
 }
 
+// A retry must not bring back a file that an earlier attempt has removed too. It also keeps the snapshot ID, by which an
+// earlier request is recognized if the catalog applies it late.
+func TestReplacement_RetryRepeatsTheSameChange(t *testing.T) {
+	t.Parallel()
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
+	_, files := fx.replaceManifests(1)
+	var r Replacement
+	changes := FileChanges{Remove: files[:1]}
+	fx.stage(&r, changes)
+	firstID := r.id
+
+	manifests, _ := fx.manifests()
+	kept, removed, err := r.filter(t.Context(), fx.begin(), manifests, changes.Remove)
+	require.NoError(t, err)
+	require.Len(t, removed, 1)
+	require.Len(t, fx.entries(kept[0].Manifest(2)), 1)
+
+	fx.commit(fx.stage(&r, changes))
+	require.Equal(t, firstID, fx.load().CurrentSnapshot().SnapshotID)
+}
+
 func TestReplacement_AfterItsSnapshotWasCommitted(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Int64)
