@@ -98,13 +98,13 @@ func TestMutants(t *testing.T) {
 		defer mu.Unlock()
 		if killer != nil {
 			killers[function] = append(killers[function], killer)
-			fmt.Printf("killed   %s (line %d; %s)\n", m.description(), m.line, killer.name)
+			t.Logf("killed   %s (line %d; %s)", m.description(), m.line, killer.name)
 			return
 		}
 		survivors++
-		fmt.Printf("SURVIVED %s (line %d; ran %d of the %d tests that reach it)\n", m.description(), m.line, passed, len(candidates))
+		t.Logf("SURVIVED %s (line %d; ran %d of the %d tests that reach it)", m.description(), m.line, passed, len(candidates))
 	})
-	fmt.Printf("%d of %d mutants survived\n", survivors, len(mutations))
+	t.Logf("%d of %d mutants survived", survivors, len(mutations))
 }
 
 // instrument wraps each condition of the files that match the patterns in a call of mutant.Condition. It returns the new
@@ -157,7 +157,7 @@ func sample(t *testing.T, mutations []mutation) []mutation {
 	require.NoError(t, err, "MUTANTS_SEED")
 	size = min(size, len(mutations))
 	require.Positive(t, size, "no mutant is selected")
-	fmt.Printf("testing %d of %d mutants, with MUTANTS_SEED=%d\n", size, len(mutations), seed)
+	t.Logf("testing %d of %d mutants, with MUTANTS_SEED=%d", size, len(mutations), seed)
 
 	indexes := rand.New(rand.NewPCG(seed, 0)).Perm(len(mutations))[:size]
 	var selected []mutation
@@ -189,7 +189,7 @@ func recordTests(t *testing.T, pkg string, sources map[string]string) []*test {
 			tt.reached[program] = true
 		}
 	})
-	fmt.Printf("recorded %d tests of %s\n", len(tests), pkg)
+	t.Logf("recorded %d tests of %s", len(tests), pkg)
 	return tests
 }
 
