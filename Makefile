@@ -115,7 +115,7 @@ guards: ## Disable each safety check in turn and expect a test to fail
 
 mutants: ## Mutate the conditions that protect data and list the survivors (MUTANTS_SAMPLE=100, MUTANTS_SEED=...)
 	@scripts/setup.sh test
-	MUTANTS_SAMPLE=$${MUTANTS_SAMPLE:-100} GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags mutants -count 1 -timeout 0 -run '^TestMutants$$' -v ./internal/testing/guards
+	GOTESTSUM_FORMAT=standard-verbose scripts/test.sh -tags mutants -count 1 -timeout 0 -run '^TestMutants$$' -v ./internal/testing/guards
 
 soak: ## Run random writers, compactors and faults for SOAK_FOR=10m
 	@scripts/setup.sh integration

@@ -48,7 +48,7 @@ func findConditions(t *testing.T, source string) []condition {
 			if op := operatorOf(node); op == token.LAND || op == token.LOR {
 				binary := node.(*ast.BinaryExpr)
 				for _, operand := range []ast.Expr{binary.X, binary.Y} {
-					if operatorOf(operand) != op && !isErrorCheck(operand) {
+					if operatorOf(operand) != op {
 						add(operand, op == token.LAND)
 					}
 				}
@@ -80,8 +80,7 @@ func decisionsOf(node ast.Node, parents []ast.Node) []ast.Expr {
 	case *ast.ReturnStmt:
 		results := resultTypes(parents)
 		for i, e := range n.Results {
-			_, isName := e.(*ast.Ident)
-			if !isName && len(results) == len(n.Results) && results[i] == "bool" {
+			if !isConstant(e) && len(results) == len(n.Results) && results[i] == "bool" {
 				decisions = append(decisions, e)
 			}
 		}
@@ -121,8 +120,11 @@ func onlyReturnsError(statements []ast.Stmt) bool {
 	if !isReturn || len(statement.Results) == 0 {
 		return false
 	}
-	last := types.ExprString(statement.Results[len(statement.Results)-1])
-	return !slices.Contains([]string{"nil", "true", "false"}, last)
+	return !isConstant(statement.Results[len(statement.Results)-1])
+}
+
+func isConstant(e ast.Expr) bool {
+	return slices.Contains([]string{"nil", "true", "false"}, types.ExprString(e))
 }
 
 // resultTypes returns the result types of the innermost function among parents.
@@ -161,7 +163,7 @@ func TestFindConditions(t *testing.T) {
 		"if err != nil { return 0, false, err }":   "",
 		"if err != nil { return 0, true, nil }":    "err != nil [false true]",
 		"if err != nil { continue }":               "err != nil [false true]",
-		"if err != nil || a { return 0, a, err } ": "err != nil || a [true]; a [false]",
+		"if err != nil || a { return 0, a, err } ": "err != nil || a [true]; err != nil [false]; a [false]; a [false true]",
 	} {
 		var got []string
 		for _, c := range findConditions(t, "package p; func f() (n int, ok bool, err error) {"+statement+"}") {

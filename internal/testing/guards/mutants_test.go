@@ -41,6 +41,7 @@ const (
 		internal/iceberg/manifest internal/check internal/step/compact internal/step/expire internal/step/manifests
 		internal/step/orphans internal/step/repair internal/step/restore pkg/claim pkg/maintenance cmd/compactor`
 	defaultBudget = "30s"
+	defaultSample = 100
 )
 
 // setting returns the value of the environment variable MUTANTS_name.
@@ -120,7 +121,7 @@ func instrument(t *testing.T, patterns []string) (map[string]string, []mutation)
 
 		for _, match := range matches {
 			file := strings.TrimPrefix(match, root+"/")
-			if strings.HasSuffix(file, "_test.go") {
+			if strings.HasSuffix(file, "_test.go") || sources[file] != "" {
 				continue
 			}
 			source := readSource(t, file)
@@ -151,7 +152,11 @@ func sample(t *testing.T, mutations []mutation) []mutation {
 		mutations = slices.DeleteFunc(mutations, func(m mutation) bool { return !strings.Contains(string(report), "SURVIVED "+m.description()) })
 	}
 
-	size, err := strconv.Atoi(setting("SAMPLE", strconv.Itoa(len(mutations))))
+	size := defaultSample
+	if setting("AGAIN", "") != "" || setting("FILES", "") != "" {
+		size = len(mutations)
+	}
+	size, err := strconv.Atoi(setting("SAMPLE", strconv.Itoa(size)))
 	require.NoError(t, err, "MUTANTS_SAMPLE")
 	seed, err := strconv.ParseUint(setting("SEED", strconv.Itoa(rand.IntN(1e6))), 10, 64)
 	require.NoError(t, err, "MUTANTS_SEED")
@@ -169,7 +174,10 @@ func sample(t *testing.T, mutations []mutation) []mutation {
 
 // recordTests compiles the tests of a package, runs each without a mutant, and returns those that pass.
 func recordTests(t *testing.T, pkg string, sources map[string]string) []*test {
-	binary := filepath.Join(t.TempDir(), "package.test")
+	dir, err := os.MkdirTemp("", "mutants") // t.TempDir may be on another file system than the links that run makes.
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, os.RemoveAll(dir)) })
+	binary := filepath.Join(dir, "package.test")
 	buildTests(t, pkg, setting("TAGS", ""), sources, binary)
 	names, err := exec.CommandContext(t.Context(), binary, "-test.list", "^(Test|Example|Fuzz)").Output()
 	require.NoError(t, err)
@@ -223,8 +231,18 @@ func findKiller(t *testing.T, m mutation, candidates []*test, budget time.Durati
 			return nil, i
 		}
 		budget -= tt.duration
-		// A mutant that makes a test hang is killed, too.
-		if _, _, err := tt.run(t, m.id.String(), 3*tt.duration+5*time.Second); err != nil {
+		fails := func(name string) bool {
+			_, _, err := tt.run(t, name, 3*tt.duration+5*time.Second) // A test that hangs fails, too.
+			return err != nil
+		}
+		if !fails(m.id.String()) {
+			continue
+		}
+
+		// A flaky test, a busy machine or a server that has died must not count as a kill.
+		if fails("control.test") {
+			t.Errorf("%s fails without a mutant", tt.name)
+		} else if fails(m.id.String()) {
 			return tt, i
 		}
 	}
@@ -233,7 +251,8 @@ func findKiller(t *testing.T, m mutation, candidates []*test, budget time.Durati
 
 // run runs the test under the given file name. It returns the test's output, and the lines of the file mutant.Reached.
 func (tt *test) run(t *testing.T, name string, timeout time.Duration) (output []byte, reached []string, err error) {
-	// A mutant may prevent the test from cleaning up, so its temporary files and its processes are removed here.
+	// A mutant may prevent the test from cleaning up, so its temporary files are removed here. After a timeout, its
+	// child processes are killed with it.
 	dir, err := os.MkdirTemp("", "mutant")
 	if !assert.NoError(t, err) {
 		return nil, nil, nil
