@@ -51,6 +51,10 @@ func TestOrphans_KeepsFilesOfLostTag(t *testing.T) {
 			f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": "b"}))
 			f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": "c"}))
 		}},
+		"lost while the maximum ref age is invalid": {wantSkip: true, setup: func(f *steptest.Fixture, target testSnapshot) {
+			f.CommitUpdates(target.tag(0), table.NewSetPropertiesUpdate(map[string]string{table.MaxRefAgeMsKey: "forever"}))
+			f.CommitUpdates(dropTag(), target.drop())
+		}},
 		"lost, different ref accepted": {wantSkip: true, accept: []string{"main"}, setup: func(f *steptest.Fixture, target testSnapshot) {
 			f.CommitUpdates(target.tag(0))
 			f.CommitUpdates(dropTag(), target.drop())
@@ -172,6 +176,29 @@ func TestOrphans_FailedRequestHidesNoLostTag(t *testing.T) {
 		require.ErrorIs(t, err, storetest.ErrInjected)
 		f.RequireDeleted(before)
 	}
+}
+
+// The version that cannot be read may be the only one that shows a lost tag, whose files would then be deleted.
+func TestCheckLostRefs_FailsOnUnreadableVersion(t *testing.T) {
+	t.Parallel()
+	var unreadable string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if c.Path == unreadable {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+	base := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
+	f.CommitUpdates(testSnapshot{id: base.Metadata().Snapshots()[0].SnapshotID}.tag(0))
+	tagged := f.Load().MetadataLocation()
+	removeOldSnapshots(f, dropTag())
+	after, err := f.Catalog.LoadTable(t.Context(), f.Ident)
+	require.NoError(t, err)
+
+	unreadable = tagged
+	require.ErrorIs(t, gc.CheckLostRefs(t.Context(), base, after), storetest.ErrInjected)
+	unreadable = ""
+	require.ErrorIs(t, gc.CheckLostRefs(t.Context(), base, after), outcome.ErrConflict)
 }
 
 // Another table's version says nothing about the refs that this table had at the time.
