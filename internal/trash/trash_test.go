@@ -115,6 +115,28 @@ func TestTrash_KeepsFileThatCannotBeCopied(t *testing.T) {
 	f.RequireDeleted(before, moved)
 }
 
+// A failed lookup must not confirm that a file is gone. The file would then be deleted without a copy.
+func TestTrash_KeepsUncopiedFileThatCannotBeLookedUp(t *testing.T) {
+	t.Parallel()
+	var uncopied string
+	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) (fault storetest.Fault) {
+		switch {
+		case c.Op == storetest.Copy:
+			uncopied = c.Path
+			fault.Err = os.ErrNotExist
+		case c.Op == storetest.Stat && c.Path == uncopied:
+			uncopied = ""
+			fault.Err = storetest.ErrInjected
+		}
+		return fault
+	}).Wrap})
+	orphan := f.WriteOrphan(f.CreateWithFiles(1).Location(), "data/a.parquet", steptest.TenDays)
+
+	_, err := f.Apply(steptest.WithGracePeriod(time.Hour))
+	require.FileExists(t, orphan)
+	require.ErrorIs(t, err, outcome.ErrPartial)
+}
+
 func TestTrash_InterruptedRunLeavesNoProbe(t *testing.T) {
 	t.Parallel()
 	for op, isApplied := range map[storetest.Op]bool{storetest.Close: true, storetest.Delete: false} {
