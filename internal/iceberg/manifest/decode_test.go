@@ -188,6 +188,12 @@ func TestListRecords_ReusesOnlyIdenticalRecords(t *testing.T) {
 	upgraded, _, err := records.decode(known.format, 3, known.encoded)
 	require.NoError(t, err)
 	assert.Equal(t, 3, upgraded.Version())
+
+	// A damaged record must not pass for a whole one when the next list repeats it.
+	for range 2 {
+		_, _, err = records.decode(known.format, 2, known.encoded[:len(known.encoded)-1])
+		require.Error(t, err)
+	}
 }
 
 func TestDecodedFile_ComparesWithoutMaps(t *testing.T) {
