@@ -93,6 +93,23 @@ func TestUUID_AutoRejectsHolderInOtherDatabase(t *testing.T) {
 	acquireKey(t, c, key)
 }
 
+// Finding no holder in another database says nothing about the holder in this one.
+func TestUUID_AutoExcludesHolderInSameDatabase(t *testing.T) {
+	t.Parallel()
+	cfg := claim.Config{Mode: claim.ModeAdvisory, DSN: testenv.Postgres(t).DSN}
+	key := spelledKey("lake")
+	key.UUID = uuid.NewString()
+	held := acquireKey(t, open(t, cfg), key)
+	c := open(t, cfg)
+	claim.AsAutomatic(c)
+
+	key.Realm = "LAKE"
+	_, err := c.Acquire(t.Context(), key, claim.AcquireOptions{Timeout: time.Millisecond})
+	require.ErrorIs(t, err, claim.ErrHeld)
+	require.NoError(t, held.Release(t.Context()))
+	acquireKey(t, c, key)
+}
+
 func withoutUUID(key claim.Key) claim.Key {
 	key.UUID = ""
 	return key
