@@ -250,6 +250,23 @@ func TestResolve_LateRequest(t *testing.T) {
 	}
 }
 
+// Without the claim, no retry may be sent. The first request can still arrive, and then needs its files.
+func TestResolve_ClaimIsTakenBeforeRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := steptest.New(t, steptest.Options{})
+		rows := tabletest.Rows(t, f.CreateWithFiles(2))
+		gateway := &delayingCatalog{Catalog: f.Catalog, response: inconclusiveResponses()["throttled"]}
+		f.Commit.Catalog, f.Commit.MaxHold = gateway, time.Hour
+		f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: func() { f.Claim.Busy = f.Catalog.Commits > 0 }}
+
+		_, err := f.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+		require.ErrorIs(t, err, outcome.ErrClaimHeld)
+		require.Equal(t, 1, f.Catalog.Commits)
+		require.NoError(t, gateway.deliver())
+		require.Equal(t, rows, tabletest.Rows(t, f.Load()))
+	})
+}
+
 // A writer appends, and a compaction commits on top. The catalog then serves a version without either commit.
 func TestResolve_StaleLoad(t *testing.T) {
 	for name, response := range inconclusiveResponses() {
