@@ -217,7 +217,7 @@ func TestOnBranch_LateRequestIsNoConflict(t *testing.T) {
 	})
 }
 
-// The third conflict is followed by a backoff. A request that ignored what happens meanwhile would restore the old
+// The third conflict is followed by a backoff. A request that ignored commits during it would restore the old
 // retention, and snapshots that have to stay would expire.
 func TestOnBranch_RetentionChangesDuringBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
