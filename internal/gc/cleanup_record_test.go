@@ -146,6 +146,24 @@ func TestCleanup_ResumesUnconfirmedCommit(t *testing.T) {
 	require.Equal(t, f.ReachableFiles(), f.Files())
 }
 
+// The metadata log soon forgets the commit. Unless the run that proves the commit says so in the record, a later run
+// discards the record, and with it the files' time in the trash.
+func TestCleanup_StoresProofOfResumedCommit(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	base := f.CreateExpirable(3)
+	snapshots := base.Metadata().Snapshots()
+	gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), base, snapshots[:len(snapshots)-1])
+	removeOldSnapshots(f)
+
+	rep, _ := f.Apply(steptest.WithDeleteLimit(maintenance.ExpireOptions{RetainLast: 1}, 1))
+	require.Positive(t, rep.Expire.Files.Left)
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.metadata.previous-versions-max": "1"}))
+
+	require.Positive(t, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Resumed)
+	require.Equal(t, f.ReachableFiles(), f.Files())
+}
+
 // The files of a lost tag must stay, so an unconfirmed commit is swept only if the log proves that it has lost none.
 func TestCleanup_DiscardsCommitThatMayHaveLostATag(t *testing.T) {
 	t.Parallel()
