@@ -39,7 +39,8 @@ const (
 		pkg/claim/bakery_wait.go pkg/claim/bakery_peertracker.go pkg/claim/coldfront.go pkg/claim/coldfront_acks.go`
 	defaultPackages = `internal/gc internal/gc/streams internal/trash internal/commit internal/catalog/ownership
 		internal/iceberg/manifest internal/check internal/step/compact internal/step/expire internal/step/manifests
-		internal/step/orphans internal/step/repair internal/step/restore pkg/claim pkg/maintenance cmd/compactor`
+		internal/step/orphans internal/step/repair internal/step/restore internal/runner pkg/claim pkg/maintenance
+		cmd/compactor`
 	defaultBudget = "30s"
 	defaultSample = 100
 )
