@@ -1,14 +1,18 @@
 package main
 
 import (
+	"io/fs"
 	"net/http"
 	"regexp"
 	"testing"
 	"time"
 
+	"github.com/apache/iceberg-go"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/store"
+	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
 
@@ -42,4 +46,37 @@ func TestAllSteps_Azure(t *testing.T) {
 	rep, r := f.doctor(f.name(), "--probe", "table")
 	require.Zero(t, r.code, r.stdout)
 	require.Contains(t, rep.messages("store", "copy"), "server-side copy is supported")
+}
+
+// The trash names a file outside the table's location without its scheme and host, but the file must return to both.
+func TestRestore_AzureDataPath(t *testing.T) {
+	f := newAzureFixture(t)
+	tbl := f.create()
+	dataPath := tbl.Location() + "-data"
+	_, _, err := f.directCatalog.CommitTable(t.Context(), f.ident, nil, []table.Update{
+		table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: dataPath}),
+	})
+	require.NoError(t, err)
+	tabletest.AppendFiles(t, f.load(), 1, 1)
+
+	files := f.directCatalog.Store().FS(t.Context(), nil)
+	orphans := []string{tbl.Location() + "/data/orphan.parquet", dataPath + "/orphan.parquet"}
+	for _, path := range orphans {
+		require.NoError(t, files.WriteFile(path, []byte(path)))
+	}
+
+	r := f.runOnTable("orphans", "--location", dataPath)
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	for _, path := range orphans {
+		_, err := files.ReadFile(path)
+		require.ErrorIs(t, err, fs.ErrNotExist, path)
+	}
+
+	r = f.runOnTable("restore", "--all-runs", "--location", dataPath)
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	for _, path := range orphans {
+		content, err := files.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, path, string(content))
+	}
 }

@@ -60,6 +60,23 @@ func SplitLocation(location string) (root, key string) {
 	return scheme + "://" + authority, key
 }
 
+// SpellRoot turns a root that SplitLocation has returned into one that requests can use. Only an Azure root changes,
+// because it has lost its scheme and domain. They are taken from like, a location in the same kind of store. For
+// example, abfs://a@b and abfss://c@d.dfs.core.windows.net/t give abfss://a@b.dfs.core.windows.net.
+func SpellRoot(root, like string) string {
+	account, isAzure := strings.CutPrefix(root, "abfs://")
+	if likeRoot, _ := SplitLocation(like); !isAzure || !strings.HasPrefix(likeRoot, "abfs://") {
+		return root
+	}
+
+	scheme, rest, _ := strings.Cut(like, "://")
+	authority, _, _ := strings.Cut(rest, "/")
+	if _, domain, hasDomain := strings.Cut(authority, "."); hasDomain {
+		account += "." + domain
+	}
+	return scheme + "://" + account
+}
+
 // splitLocalPath splits a cleaned local path.
 func splitLocalPath(p string) (root, key string) {
 	// These searches are several times faster than path.Clean, and run for every manifest entry.
