@@ -270,12 +270,7 @@ func TestCleanup_StopsIfExpiredSnapshotIsBack(t *testing.T) {
 func TestCleanup_KeepFilesNeedsTheRecord(t *testing.T) {
 	t.Parallel()
 	isDown := false
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if isDown && strings.HasSuffix(c.Path, "/cleanup.json") {
-			return storetest.Fault{Err: storetest.ErrInjected}
-		}
-		return storetest.Fault{}
-	}).Wrap})
+	f := newFailingFixture(t, func(c storetest.Call) bool { return isDown && strings.HasSuffix(c.Path, "/cleanup.json") })
 	tbl := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
 	gc.NewCleanup(newOwnerOf(f), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), tbl, tbl.Metadata().Snapshots()[:1])
 	files := f.Files()

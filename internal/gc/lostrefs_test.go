@@ -158,12 +158,7 @@ func TestExpire_KeepsTagIfMaxRefAgeIsNotPositive(t *testing.T) {
 func TestOrphans_FailedRequestHidesNoLostTag(t *testing.T) {
 	t.Parallel()
 	var unreadable string
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if c.Path == unreadable {
-			return storetest.Fault{Err: storetest.ErrInjected}
-		}
-		return storetest.Fault{}
-	}).Wrap})
+	f := newFailingFixture(t, func(c storetest.Call) bool { return c.Path == unreadable })
 	lost := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1).Metadata().Snapshots()[0]
 	f.CommitUpdates(testSnapshot{id: lost.SnapshotID}.tag(0))
 	tagged := f.Load().MetadataLocation()
@@ -182,12 +177,7 @@ func TestOrphans_FailedRequestHidesNoLostTag(t *testing.T) {
 func TestCheckLostRefs_FailsOnUnreadableVersion(t *testing.T) {
 	t.Parallel()
 	var unreadable string
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if c.Path == unreadable {
-			return storetest.Fault{Err: storetest.ErrInjected}
-		}
-		return storetest.Fault{}
-	}).Wrap})
+	f := newFailingFixture(t, func(c storetest.Call) bool { return c.Path == unreadable })
 	base := tabletest.AppendFiles(t, f.CreateWithFiles(1), 1, 1)
 	f.CommitUpdates(testSnapshot{id: base.Metadata().Snapshots()[0].SnapshotID}.tag(0))
 	tagged := f.Load().MetadataLocation()

@@ -55,12 +55,7 @@ func TestExpire_KeepsFileAddedAgainAfterPreflight(t *testing.T) {
 func TestCleanup_RereadsManifestAfterFailure(t *testing.T) {
 	t.Parallel()
 	var unreadable string
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if c.Op == storetest.Open && c.Path == unreadable {
-			return storetest.Fault{Err: storetest.ErrInjected}
-		}
-		return storetest.Fault{}
-	}).Wrap})
+	f := newFailingFixture(t, func(c storetest.Call) bool { return c.Op == storetest.Open && c.Path == unreadable })
 	files := steptest.CurrentFiles(t, f.CreateWithFiles(2))
 	f.CommitUnchecked(files[:1])
 	tbl, err := f.Catalog.LoadTable(t.Context(), f.Ident)

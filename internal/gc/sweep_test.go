@@ -290,6 +290,17 @@ func TestExpire_IncompleteCatalogResponse(t *testing.T) {
 	require.Equal(t, f.ReachableFiles(), f.Files(), "the tagged snapshot's files are kept")
 }
 
+// newFailingFixture returns a fixture whose store fails the selected calls with storetest.ErrInjected.
+func newFailingFixture(t *testing.T, fails func(storetest.Call) bool) *steptest.Fixture {
+	t.Helper()
+	return steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		if fails(c) {
+			return storetest.Fault{Err: storetest.ErrInjected}
+		}
+		return storetest.Fault{}
+	}).Wrap})
+}
+
 // newOwnerOf returns the ownership checker of f's table, for tests that call package gc directly.
 func newOwnerOf(f *steptest.Fixture) *ownership.Checker {
 	return ownership.NewChecker(ownership.Options{Catalog: f.Catalog}, func(ctx context.Context) (*table.Table, error) {
@@ -381,12 +392,7 @@ func TestExpire_KeepsLiveMetadataThatExpiredSnapshotsName(t *testing.T) {
 func TestAuditHeads_RejectsListThatLostManifests(t *testing.T) {
 	t.Parallel()
 	var unreadable string
-	f := steptest.New(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
-		if c.Op == storetest.Open && c.Path == unreadable {
-			return storetest.Fault{Err: storetest.ErrInjected}
-		}
-		return storetest.Fault{}
-	}).Wrap})
+	f := newFailingFixture(t, func(c storetest.Call) bool { return c.Op == storetest.Open && c.Path == unreadable })
 	older := *f.CreateWithFiles(1).CurrentSnapshot()
 	tbl := tabletest.AppendFiles(t, f.Load(), 1, 1)
 	require.NoError(t, gc.AuditHeads(t.Context(), tbl, []table.Snapshot{older}))
