@@ -48,7 +48,8 @@ func TestAllSteps_Azure(t *testing.T) {
 	require.Contains(t, rep.messages("store", "copy"), "server-side copy is supported")
 }
 
-// The trash names a file outside the table's location without its scheme and host, but the file must return to both.
+// compactor compares Azure paths without their scheme and domain. A directory in the report and a file that returns
+// from the trash need both.
 func TestRestore_AzureDataPath(t *testing.T) {
 	f := newAzureFixture(t)
 	tbl := f.create()
@@ -64,6 +65,13 @@ func TestRestore_AzureDataPath(t *testing.T) {
 	for _, path := range orphans {
 		require.NoError(t, files.WriteFile(path, []byte(path)))
 	}
+
+	// Without the property, only the table's files lead to the directory.
+	_, _, err = f.directCatalog.CommitTable(t.Context(), f.ident, nil, []table.Update{
+		table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}),
+	})
+	require.NoError(t, err)
+	require.Equal(t, []string{dataPath + "/"}, f.orphans("--dry-run").orphanStep(t).Orphans.Unlisted)
 
 	r := f.runOnTable("orphans", "--location", dataPath)
 	require.Zero(t, r.code, r.stdout+r.stderr)

@@ -303,7 +303,7 @@ func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 	if err := o.refs.checkExtraLocations(o.tbl, o.opts.Locations); err != nil {
 		return nil, err
 	}
-	o.rep.Unlisted = o.refs.unlistedDirs(unlisted)
+	o.rep.Unlisted = o.refs.unlistedDirs(tbl.Location(), unlisted)
 	o.rep.References = len(o.refs.files)
 
 	l := &listing{

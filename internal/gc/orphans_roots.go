@@ -65,11 +65,12 @@ func (r *references) checkExtraLocations(tbl *table.Table, extra []string) error
 
 // unlistedDirs returns, for the report, the directories in which the table may have files that orphan removal does not
 // list. The result starts with declared, the write paths such as write.data.path that are not listed. For each object
-// store, it also has the common directory of the referenced files outside the listed directories.
-func (r *references) unlistedDirs(declared []string) []string {
+// store, it also has the common directory of the referenced files outside the listed directories, spelled like
+// the table's location so that the operator can pass it to --location.
+func (r *references) unlistedDirs(location string, declared []string) []string {
 	out := slices.Clone(declared)
 	for _, store := range slices.Sorted(maps.Keys(r.outside)) {
-		if f := (tablepath.Path{Store: store, Key: r.outside[store]}).String(); !tablepath.IsUnderAny(f, out) {
+		if f := (tablepath.Path{Store: store, Key: r.outside[store]}).Location(location); !tablepath.IsUnderAny(f, out) {
 			out = append(out, f)
 		}
 	}

@@ -94,7 +94,7 @@ func (t *Trash) filesOf(ctx context.Context, o trashObject) ([]File, error) {
 	case otherSection:
 		escaped, key, _ := strings.Cut(name, "/")
 		root, _ := url.QueryUnescape(escaped) // Restore rejects the path if this fails.
-		file.Path = tablepath.Path{Store: store.SpellRoot(root, t.location), Key: key}.String()
+		file.Path = tablepath.Path{Store: root, Key: key}.Location(t.location)
 		return []File{file}, nil
 	}
 

@@ -36,7 +36,12 @@ func ParseDir(location string) Path {
 	return p
 }
 
+// String returns the canonical spelling of p, for comparisons. Use Location for a request or a message.
 func (p Path) String() string { return p.Store + "/" + p.Key }
+
+// Location returns a spelling of p that requests can use. It differs from String only on Azure, where Store lacks the
+// scheme and the domain. They are taken from like, which is usually the table's location. See store.SpellRoot.
+func (p Path) Location(like string) string { return store.SpellRoot(p.Store, like) + "/" + p.Key }
 
 // IsUnder reports whether p equals dir or is inside it.
 func (p Path) IsUnder(dir Path) bool {
