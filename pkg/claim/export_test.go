@@ -2,6 +2,9 @@ package claim
 
 import "testing"
 
+// LockOpened lets a test act between the opening and the locking of a lock file.
+var LockOpened = lockOpened
+
 // WithoutProtection disables the named protection of a bakery claimer.
 func WithoutProtection(tb testing.TB, c Claimer, name string) {
 	tb.Helper()

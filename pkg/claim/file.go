@@ -182,8 +182,12 @@ func tryLock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
+	return lockOpened(f, path)
+}
 
-	err = flock(f, syscall.LOCK_EX)
+// lockOpened is the part of tryLock that follows opening path as f. It closes f unless it returns it.
+func lockOpened(f *os.File, path string) (*os.File, error) {
+	err := flock(f, syscall.LOCK_EX)
 	if err == nil {
 		err = checkSameFile(f, path)
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -95,6 +96,32 @@ func TestFile_WaitsForExternalLock(t *testing.T) {
 	held, err = c.Acquire(context.Background(), key, claim.AcquireOptions{Timeout: time.Minute})
 	require.NoError(t, err)
 	require.NoError(t, held.Release(context.Background()))
+}
+
+// A lock on a file that no longer has the name excludes no one, so the attempt must be repeated.
+func TestFile_DoesNotLockReplacedFile(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(path string) error
+		isLocked bool
+	}{
+		"unchanged": {change: func(string) error { return nil }, isLocked: true},
+		"removed":   {change: os.Remove},
+		"replaced":  {change: func(path string) error { return errors.Join(os.Remove(path), os.WriteFile(path, nil, 0o600)) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "table.lock")
+			opened, err := os.Create(path)
+			require.NoError(t, err)
+			require.NoError(t, c.change(path))
+
+			locked, err := claim.LockOpened(opened, path)
+			require.NoError(t, err)
+			require.Equal(t, c.isLocked, locked != nil)
+			if locked != nil {
+				require.NoError(t, locked.Close())
+			}
+		})
+	}
 }
 
 func TestFile_SetupErrors(t *testing.T) {
