@@ -220,6 +220,19 @@ func TestOrphans_KeepsHiddenDirectories(t *testing.T) {
 	}
 }
 
+// A writer that appends "/data" to a location with a trailing slash creates keys with an empty segment.
+func TestOrphans_FindsKeyWithEmptySegment(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{Wrap: func(b store.Backend) store.Backend {
+		return listEditingBackend{b, func(o *store.Object) { o.Path = strings.Replace(o.Path, "/empty/", "//", 1) }}
+	}})
+	f.WriteOrphan(f.CreateTable(f.Ident).Location(), "data/empty/stray.parquet", steptest.TenDays)
+
+	rep, err := f.Apply(steptest.DryRun(maintenance.OrphanOptions{}, true))
+	require.NoError(t, err)
+	require.Equal(t, 1, rep.Orphans.Found)
+}
+
 // Some stores represent a directory by an object whose name ends with a slash. The directory may hold live files.
 func TestOrphans_KeepsDirectoryMarkers(t *testing.T) {
 	t.Parallel()
