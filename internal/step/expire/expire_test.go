@@ -309,10 +309,11 @@ func TestExpire_FailedCommitDeletesNothingLater(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		commitErr error
+		reported  int // snapshots that the result lists, because they may have expired
 		next      func(f *steptest.Fixture)
 	}{
 		"rejected": {commitErr: &catalog.CommitError{Outcome: catalog.Rejected, Status: http.StatusBadRequest, Sent: true, Err: errors.New("no")}},
-		"never arrived, as the next run finds": {commitErr: errors.New("no response"), next: func(f *steptest.Fixture) {
+		"never arrived, as the next run finds": {commitErr: errors.New("no response"), reported: 1, next: func(f *steptest.Fixture) {
 			before := f.Files()
 			_, err := f.Apply(steptest.DryRun(maintenance.ExpireOptions{}, true))
 			require.NoError(f.T, err)
@@ -329,8 +330,9 @@ func TestExpire_FailedCommitDeletesNothingLater(t *testing.T) {
 			file := createWithHistory(f)
 			due := writeDueCopy(f)
 			f.Catalog.NextCommitErr = c.commitErr
-			_, err := f.Apply(maintenance.ExpireOptions{})
+			rep, err := f.Apply(maintenance.ExpireOptions{})
 			require.Error(t, err)
+			require.Len(t, rep.Expire.Snapshots, c.reported)
 			require.Equal(t, 1, f.Catalog.Commits)
 			require.FileExists(t, due)
 			if c.next != nil {
