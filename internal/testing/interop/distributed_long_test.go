@@ -40,6 +40,11 @@ func TestDistributed_RewritesGigabyte(t *testing.T) {
 	start := h.load("t").CurrentSnapshot()
 	t.Logf("%s files, %s bytes, %s deleted rows", start.Summary.Properties["total-data-files"], start.Summary.Properties["total-files-size"], start.Summary.Properties["total-position-deletes"])
 
+	// The writer is a second Spark application. In the first one, its statements would queue behind the rewrite's tasks.
+	writer := newSpark("local[1]")
+	// Its first write takes several seconds, so it happens here. Each case rolls the table back to start.
+	h.sparkIn(writer, "t", "INSERT INTO {t} SELECT -1, 1, 'warm-up', 0, 0")
+
 	type outcome struct {
 		code  int
 		steps []step
@@ -80,11 +85,11 @@ func TestDistributed_RewritesGigabyte(t *testing.T) {
 				case got = <-ended:
 				case <-time.After(time.Second):
 					row := fmt.Sprintf("SELECT %d, 1, 'new', 0, %d", rows+commits, commits%4)
-					h.spark("t", "INSERT INTO {t} "+row)
+					h.sparkIn(writer, "t", "INSERT INTO {t} "+row)
 					want += " UNION ALL " + row
 					commits++
 					if commits == 2 {
-						h.spark("t", "DELETE FROM {t} WHERE id = 12")
+						h.sparkIn(writer, "t", "DELETE FROM {t} WHERE id = 12")
 						commits++
 					}
 				}

@@ -25,12 +25,18 @@ func newSpark(master string, env ...string) *engine {
 	}}
 }
 
-// spark runs statements in Spark. {t} stands for the table.
+// spark runs statements in the shared Spark session. {t} stands for the table.
 func (h *harness) spark(table string, statements ...string) {
+	h.t.Helper()
+	h.sparkIn(spark, table, statements...)
+}
+
+// sparkIn is like spark, but uses a session from newSpark.
+func (h *harness) sparkIn(session *engine, table string, statements ...string) {
 	h.t.Helper()
 	for _, s := range statements {
 		s = strings.ReplaceAll(s, "{t}", "lake."+h.table(table))
-		h.run(spark, fmt.Sprintf("sql(%q)", s))
+		h.run(session, fmt.Sprintf("sql(%q)", s))
 	}
 }
 
