@@ -54,10 +54,7 @@ func TestRestore_AzureDataPath(t *testing.T) {
 	f := newAzureFixture(t)
 	tbl := f.create()
 	dataPath := tbl.Location() + "-data"
-	_, _, err := f.directCatalog.CommitTable(t.Context(), f.ident, nil, []table.Update{
-		table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: dataPath}),
-	})
-	require.NoError(t, err)
+	f.commitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{table.WriteDataPathKey: dataPath}))
 	tabletest.AppendFiles(t, f.load(), 1, 1)
 
 	files := f.directCatalog.Store().FS(t.Context(), nil)
@@ -67,10 +64,7 @@ func TestRestore_AzureDataPath(t *testing.T) {
 	}
 
 	// Without the property, only the table's files lead to the directory.
-	_, _, err = f.directCatalog.CommitTable(t.Context(), f.ident, nil, []table.Update{
-		table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}),
-	})
-	require.NoError(t, err)
+	f.commitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}))
 	require.Equal(t, []string{dataPath + "/"}, f.orphans("--dry-run").orphanStep(t).Orphans.Unlisted)
 
 	r := f.runOnTable("orphans", "--location", dataPath)
