@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -335,6 +337,45 @@ func TestColdFrontCLI_Expire(t *testing.T) {
 	run("--expire-snapshots", "--expire-older-than", "0s")
 	require.Equal(t, 1, snapshots())
 	require.Len(t, f.dataObjects(), 1)
+}
+
+func TestColdFrontCLI_UsesTheTrash(t *testing.T) {
+	t.Parallel()
+	const gracePeriod = "COMPACTOR_DEFAULTS_ORPHANS_GRACE_PERIOD"
+	for name, c := range map[string]struct {
+		env, props   map[string]string
+		isRestorable bool
+	}{
+		"by default":                {isRestorable: true},
+		"not with a period of zero": {env: map[string]string{gracePeriod: "0"}},
+		"if the table asks for it": {
+			env: map[string]string{gracePeriod: "0"}, props: map[string]string{"compactor.orphans.grace-period": "30d"}, isRestorable: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newColdFrontFixture(t)
+			maps.Copy(f.env, c.env)
+			tbl := tabletest.AppendFilesInOneCommit(t, f.create(icebergcatalog.WithProperties(c.props)), 6, 10)
+			f.putObjects(tbl.Location() + "/data/stray.parquet")
+			removed := f.dataObjects()
+			f.backdateObjects()
+
+			r := f.compactor("--dsn", f.db.DSN, "--table", f.unqualifiedName(), "--expire-snapshots", "--expire-older-than", "0s", "--orphans")
+			require.Zero(t, r.code, r.stdout+r.stderr)
+			require.Regexp(t, `expired 1 snapshot\(s\), retained 1; [1-9]\d* file\(s\) deleted, 0 failed, 0 left\n`, r.stderr)
+			require.Contains(t, r.stderr, "deleted 1 orphan file(s), 0 failed, 0 left\n")
+			require.Len(t, f.dataObjects(), 1)
+			if !c.isRestorable {
+				require.Empty(t, f.trash())
+				return
+			}
+
+			r = f.compactor("restore", "--dsn", f.db.DSN, "--all-runs", f.name())
+			require.Zero(t, r.code, r.stdout+r.stderr)
+			require.Subset(t, f.dataObjects(), removed)
+		})
+	}
 }
 
 func TestColdFrontCLI_DisabledTable(t *testing.T) {

@@ -44,9 +44,9 @@ func Flags() []cli.Flag {
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: tableFlag, Usage: "maintain `[SCHEMA.]NAME`; a bare name is in schema public, and the schema is the Iceberg namespace", Category: category},
 		&cli.IntFlag{Name: targetFlag, Usage: "write files of about `N` MiB", DefaultText: "512", Category: category},
-		&cli.BoolFlag{Name: expireFlag, Usage: "expire old snapshots and delete unreachable files", Category: category},
+		&cli.BoolFlag{Name: expireFlag, Usage: "expire old snapshots and move their files to the trash", Category: category},
 		&cli.BoolFlag{Name: keepFlag, Usage: "with --expire-snapshots, expire metadata only and leave the files to --orphans", Category: category},
-		&cli.BoolFlag{Name: orphansFlag, Usage: "delete files under the table's location that no snapshot references", Category: category},
+		&cli.BoolFlag{Name: orphansFlag, Usage: "move the files that no snapshot references to the trash", Category: category},
 	}
 	for _, def := range keyFlags() {
 		flags = append(flags, &cli.StringFlag{Name: def.Flag, Usage: def.Usage, Category: category})
@@ -62,7 +62,7 @@ func keyFlags() []cmdline.KeyFlag {
 	return []cmdline.KeyFlag{
 		{Flag: retentionFlag, Key: "defaults.expire.older_than", Usage: "with --expire-snapshots, expire snapshots older than `DURATION` (default: 168h)"},
 		{Flag: "expire-retain-last", Key: "defaults.expire.retain_last", Usage: "with --expire-snapshots, keep at least `N` snapshots (default: 1)"},
-		{Flag: ageFlag, Key: "defaults.orphans.older_than", Usage: "with --orphans, delete only files older than `DURATION` (default: 72h; at least 24h)"},
+		{Flag: ageFlag, Key: "defaults.orphans.older_than", Usage: "with --orphans, remove only files older than `DURATION` (default: 72h; at least 24h)"},
 	}
 }
 
@@ -92,14 +92,6 @@ func parseSettings(c *cli.Context) ([]cmdline.Setting, error) {
 	}
 	if cmdline.Bool(c, keepFlag) && cmdline.Bool(c, expireFlag) {
 		set(keepFlag, "defaults.expire.keep_files", "true")
-	}
-
-	// ColdFront's compactor deletes files at once.
-	if cmdline.Bool(c, expireFlag) {
-		set(expireFlag, "defaults.expire.use_trash", "false")
-	}
-	if cmdline.Bool(c, orphansFlag) {
-		set(orphansFlag, "defaults.orphans.grace_period", "0")
 	}
 	return settings, err
 }
