@@ -10,8 +10,10 @@ import (
 
 	"compactor/internal/check"
 	"compactor/internal/config"
+	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/inspect"
 	"compactor/internal/step/statistics/stats"
 	"compactor/internal/testing/steptest"
 )
@@ -45,20 +47,58 @@ func TestSummaries_KeepTheirMeaning(t *testing.T) {
 	require.Equal(t, []string{"long", "string"}, []string{stats.TypeOf(statistics, 1), stats.TypeOf(statistics, 2)})
 }
 
-func TestSummaries_RememberAnExpiredUpsert(t *testing.T) {
-	t.Parallel()
-	summaries := decodeFixture[map[string]any](t, "0.6.0/summaries.json", nil)
+// createWithSummary creates a table whose only snapshot has the named summary of a release.
+func createWithSummary(t *testing.T, release, name string) *steptest.Fixture {
+	t.Helper()
+	summaries := decodeFixture[map[string]any](t, release+"/summaries.json", nil)
 	f := steptest.New(t, steptest.Options{})
 	f.CreateWithFiles(1)
 	f.EditMetadata(func(meta map[string]any) {
-		meta["snapshots"].([]any)[0].(map[string]any)["summary"] = summaries["conversion"]
+		meta["snapshots"].([]any)[0].(map[string]any)["summary"] = summaries[name]
 	})
+	return f
+}
+
+func TestSummaries_RememberAnExpiredUpsert(t *testing.T) {
+	t.Parallel()
+	f := createWithSummary(t, "0.6.0", "conversion")
 
 	reader, err := manifest.NewReader(t.Context(), f.Load())
 	require.NoError(t, err)
 	upserts, err := reader.RecentUpserts(t.Context(), 0, 1)
 	require.NoError(t, err)
 	require.Equal(t, []manifest.Upsert{{TimestampMs: 1799180700850, Specs: []int{0}}}, upserts)
+}
+
+func TestSummaries_CarrierKeepsIdleTimeAndBranches(t *testing.T) {
+	t.Parallel()
+	f := createWithSummary(t, "0.7.0", "carrier")
+	carrier := f.Load().CurrentSnapshot()
+	for _, branch := range []string{"audit", "backup"} {
+		f.CommitUpdates(table.NewSetSnapshotRefUpdate(branch, carrier.SnapshotID, table.BranchRef, -1, -1, -1))
+	}
+
+	require.Equal(t, []string{"audit"}, history.Followers(f.Load().Metadata()))
+	lastCommit := bookmark.LastCommit(carrier, "flink.max-committed-checkpoint-id")
+	require.Equal(t, int64(3024000121), carrier.TimestampMs-lastCommit.UnixMilli())
+}
+
+func TestSummaries_GuardIsNoCommitOfItsOwn(t *testing.T) {
+	t.Parallel()
+	tbl := createWithSummary(t, "0.7.0", "guard").Load()
+	require.True(t, history.PreservesRows(tbl.CurrentSnapshot().Summary))
+
+	h, err := inspect.NewHistory(t.Context(), tbl)
+	require.NoError(t, err)
+	require.Equal(t, 1, h.Snapshots)
+	require.Empty(t, h.Commits)
+}
+
+func TestSummaries_RepeatedKeysAreCopies(t *testing.T) {
+	t.Parallel()
+	isCopy := bookmark.CopiesOf(createWithSummary(t, "0.7.0", "library").Load().CurrentSnapshot())
+	require.True(t, isCopy("watermark"))
+	require.False(t, isCopy("batch"))
 }
 
 // properties.json has every table property of the release, with a value other than its default.
