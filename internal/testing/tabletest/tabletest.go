@@ -46,9 +46,12 @@ func Create(ctx context.Context, tb testing.TB, cat icebergcatalog.Catalog, iden
 	opts ...icebergcatalog.CreateTableOpt,
 ) *table.Table {
 	tb.Helper()
-	err := cat.CreateNamespace(ctx, ident[:len(ident)-1], nil)
+	namespace := ident[:len(ident)-1]
+	err := cat.CreateNamespace(ctx, namespace, nil)
 	if err != nil && !errors.Is(err, icebergcatalog.ErrNamespaceAlreadyExists) {
-		require.NoError(tb, err, "create namespace of %v", ident)
+		// Iceberg's JDBC catalog reports a failed INSERT if a parallel test has just created the namespace.
+		exists, checkErr := cat.CheckNamespaceExists(ctx, namespace)
+		require.True(tb, exists, "create namespace of %v: %v", ident, errors.Join(err, checkErr))
 	}
 
 	tbl, err := cat.CreateTable(ctx, ident, sc, opts...)
