@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
@@ -343,20 +342,21 @@ func TestColdFrontCLI_UsesTheTrash(t *testing.T) {
 	t.Parallel()
 	const gracePeriod = "COMPACTOR_DEFAULTS_ORPHANS_GRACE_PERIOD"
 	for name, c := range map[string]struct {
-		env, props   map[string]string
+		env          map[string]string
+		props        []string
 		isRestorable bool
 	}{
 		"by default":                {isRestorable: true},
 		"not with a period of zero": {env: map[string]string{gracePeriod: "0"}},
 		"if the table asks for it": {
-			env: map[string]string{gracePeriod: "0"}, props: map[string]string{"compactor.orphans.grace-period": "30d"}, isRestorable: true,
+			env: map[string]string{gracePeriod: "0"}, props: []string{"compactor.orphans.grace-period", "30d"}, isRestorable: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newColdFrontFixture(t)
 			maps.Copy(f.env, c.env)
-			tbl := tabletest.AppendFilesInOneCommit(t, f.create(icebergcatalog.WithProperties(c.props)), 6, 10)
+			tbl := tabletest.AppendFilesInOneCommit(t, f.create(props(c.props...)), 6, 10)
 			f.putObjects(tbl.Location() + "/data/stray.parquet")
 			removed := f.dataObjects()
 			f.backdateObjects()
