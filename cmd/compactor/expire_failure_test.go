@@ -52,13 +52,13 @@ func TestExpire_LostCommitResponse(t *testing.T) {
 		reason  string
 	}{
 		"forwarded, 504": {rule: ruleWithAction(testenv.ForwardThenRespond(504, `{"error":{"message":"gateway","type":"x","code":504}}`)), expired: true},
-		"dropped, 500":   {rule: ruleWithAction(testenv.RespondWithoutForward(500, `{"error":{"message":"boom","type":"x","code":500}}`)), code: 5, reason: "no file was deleted"},
+		"dropped, 500":   {rule: ruleWithAction(testenv.RespondWithoutForward(500, `{"error":{"message":"boom","type":"x","code":500}}`)), code: 5, reason: "the files of the snapshots are kept"},
 		"concurrent append": {rule: func(f *fixture) testenv.Rule {
 			return testenv.Rule{Before: func(*http.Request) { tabletest.Append(f.t, f.load(), `[{"id":777,"s":"foreign"}]`) }}
 		}, flags: []string{"--commit-retry-timeout", "1ms"}, code: 4, reason: "operation append"},
 		"forwarded, connection closed": {rule: ruleWithAction(testenv.ForwardThenClose()), expired: true},
 		"forwarded, 409":               {rule: ruleWithAction(testenv.ForwardThenRespond(409, `{"error":{"message":"conflict","type":"CommitFailedException","code":409}}`)), expired: true},
-		"409, table unchanged":         {rule: ruleWithAction(testenv.RespondWithoutForward(409, `{"error":{"message":"conflict","type":"CommitFailedException","code":409}}`)), code: 4, reason: "no file was deleted"},
+		"409, table unchanged":         {rule: ruleWithAction(testenv.RespondWithoutForward(409, `{"error":{"message":"conflict","type":"CommitFailedException","code":409}}`)), code: 4, reason: "the files of the snapshots are kept"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

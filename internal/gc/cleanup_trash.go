@@ -38,8 +38,28 @@ func (c *Cleanup) gracePeriod() time.Duration {
 // IsStoreFull reports whether the store rejects even an empty file for lack of space. The caller can then make room for
 // its commit, by purging the trash or by finishing the deletes of earlier runs. If the options have no grace period and
 // no such deletes are queued, IsStoreFull returns false without a request.
+//
+// If deletes are queued, it also tests for room for the commit, because they are not safe after a commit whose outcome
+// is unknown.
 func (c *Cleanup) IsStoreFull(ctx context.Context, tbl *table.Table) bool {
-	return (c.opts.GracePeriod > 0 || c.IsPending()) && store.IsFull(c.probeTrash(ctx, tbl))
+	if c.IsPending() {
+		return store.IsFull(c.probeTrash(ctx, tbl)) || c.LacksRoomForCommit(ctx, tbl)
+	}
+	return c.opts.GracePeriod > 0 && store.IsFull(c.probeTrash(ctx, tbl))
+}
+
+// commitMargin is how much more space than the current metadata file a commit is assumed to need.
+const commitMargin = 64 << 10
+
+// LacksRoomForCommit reports whether the store rejects a file as large as tbl's next metadata file for lack of space.
+// It writes such a file, so it is too costly to precede every commit. It returns false if the catalog forbids deletes.
+func (c *Cleanup) LacksRoomForCommit(ctx context.Context, tbl *table.Table) bool {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil || c.opts.isForbidden(files) {
+		return false
+	}
+	size, err := files.Size(tbl.MetadataLocation())
+	return err == nil && trash.New(files, tbl).LacksRoom(ctx, size+commitMargin)
 }
 
 // CheckTrash returns ErrSkipped if the operator has required the trash, and the store or the credentials do not allow

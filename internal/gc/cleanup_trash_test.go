@@ -3,6 +3,7 @@ package gc_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -293,6 +294,75 @@ func TestExpire_MakesRoomForItsCommit(t *testing.T) {
 			require.Len(t, d.TrashFiles(), rep.Expire.Files.Deleted-rep.Expire.Files.Trash.Bypassed)
 		})
 	}
+}
+
+// A store that is nearly full accepts an empty file, but no metadata file.
+func TestExpire_MakesRoomOnNearlyFullStore(t *testing.T) {
+	t.Parallel()
+	fill := func(d *deadFiles) {
+		tabletest.AppendFiles(d.T, d.Load(), 1, 1)
+		isFull := true
+		d.fault = func(c storetest.Call) error {
+			if c.Op == storetest.Delete && strings.Contains(c.Path, "-dead.parquet") {
+				isFull = false
+			}
+			if isFull && (c.Op == storetest.Write || c.Op == storetest.Copy) {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+	}
+	withTrash := func(t *testing.T, age time.Duration) *deadFiles {
+		d := newDeadFiles(t, maintenance.ExpireOptions{}, fullSize)
+		mustExpire(d.Fixture, d.step)
+		d.AgeTrash(age)
+		return d
+	}
+	serverError := errors.New("HTTP status 500")
+
+	t.Run("unfinished cleanup", func(t *testing.T) {
+		d := newDeadFiles(t, maintenance.ExpireOptions{}, fullSize)
+		d.interruptAtCopy(1)
+		fill(d)
+		mustExpire(d.Fixture, d.step)
+		d.requireCounts(0, 0)
+		require.Len(t, d.Load().Metadata().Snapshots(), 1)
+	})
+	for name, commitErr := range map[string]error{"compactor writes the metadata": nil, "the catalog writes the metadata": serverError} {
+		t.Run(name, func(t *testing.T) {
+			d := withTrash(t, steptest.TenDays)
+			fill(d)
+			d.Catalog.NextCommitErr = commitErr
+			beforeOrphans := steptest.Tuned(d.step, func(o *expire.Options) { o.SkipPurge = true })
+
+			rep, err := d.Apply(beforeOrphans)
+			require.True(t, store.IsFull(err), err)
+			require.Contains(t, rep.Reason, "the object store is full")
+			require.Regexp(t, `to make room for the next run, deleted \d+ files`, rep.Notes)
+			d.requireCounts(0, 0)
+
+			mustExpire(d.Fixture, beforeOrphans)
+			require.Len(t, d.Load().Metadata().Snapshots(), 1)
+		})
+	}
+	t.Run("the grace period still holds", func(t *testing.T) {
+		d := withTrash(t, time.Hour)
+		fill(d)
+		_, err := d.Apply(d.step)
+		require.ErrorIs(t, err, store.ErrFull)
+		d.requireCounts(0, 12)
+	})
+	t.Run("another failure deletes nothing", func(t *testing.T) {
+		d := withTrash(t, steptest.TenDays)
+		tabletest.AppendFiles(t, d.Load(), 1, 1)
+		trashed := d.TrashFiles()
+		d.Catalog.NextCommitErr = serverError
+		_, err := d.Apply(d.step)
+		require.ErrorIs(t, err, outcome.ErrAmbiguous)
+		require.NotErrorIs(t, err, store.ErrFull)
+		require.Equal(t, trashed, d.TrashFiles())
+		require.Empty(t, d.withSuffix("/probe"))
+	})
 }
 
 func TestRun_ExpiresAfterCompactionFindsStoreFull(t *testing.T) {

@@ -75,7 +75,7 @@ type Class struct {
 func classes() []Class {
 	return []Class{
 		{Halt, 12, "halt: an integrity check failed and nothing was committed; investigate before retrying", ErrIntegrity},
-		{Ambiguous, 5, "ambiguous: the outcome of a commit is unknown; no files were deleted", ErrAmbiguous},
+		{Ambiguous, 5, "ambiguous: the outcome of a commit is unknown; its files are kept", ErrAmbiguous},
 		{Conflict, 4, "conflict: a writer without the claim committed first, and retries ran out or are disabled", ErrConflict},
 		{Lost, 11, "lost: the claim was lost; the current round was not committed", ErrClaimLost},
 		{Stopped, 143, "SIGTERM: stopped cleanly", Signal(syscall.SIGTERM)},

@@ -26,7 +26,7 @@ var ErrWritesDenied = errors.New("files are kept, because the store denies write
 // The error may wrap ErrUnavailable, or both ErrWritesDenied and outcome.ErrSkipped.
 func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	storage := t.storage.WithContext(ctx)
-	probe := t.Dir() + "/probe"
+	probe := t.probePath()
 	if err := storage.CheckScope(probe); err != nil || t.isProbed {
 		return err
 	}
@@ -59,6 +59,23 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	t.discard(ctx, []string{probe})
 	return err
 }
+
+// LacksRoom reports whether the store rejects a file of size bytes for lack of space. It writes and deletes such a file
+// in the trash.
+func (t *Trash) LacksRoom(ctx context.Context, size int64) bool {
+	probe := t.probePath()
+	if t.storage.CheckScope(probe) != nil {
+		return false
+	}
+
+	// The contents are random, because a store may compress them.
+	contents := make([]byte, size)
+	rand.Read(contents)
+	defer t.discard(ctx, []string{probe})
+	return store.IsFull(t.storage.WithContext(ctx).WriteFile(probe, contents))
+}
+
+func (t *Trash) probePath() string { return t.Dir() + "/probe" }
 
 // explainDenial finds out why the store has denied writing the probe. The error wraps store.ErrRetained if an earlier
 // probe cannot be replaced, ErrUnavailable if only the trash is closed to this job, and ErrWritesDenied if the table's

@@ -27,6 +27,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/textfmt"
 )
 
 // Options configures Run. maintenance.ExpireOptions has the defaults and more details.
@@ -89,8 +90,9 @@ type expiration struct {
 	cleanup   *gc.Cleanup
 	// usage records which partition specs the manifests of the retained snapshots use, and whether any of them is a
 	// delete manifest. It is filled only with Options.CleanExpiredMetadata.
-	usage  manifestUsage
-	purged result.Purge // what this step has purged from the trash
+	usage     manifestUsage
+	hasPurged bool
+	purged    result.Purge // what this step has purged from the trash
 	// expired has what the step's commits have removed so far.
 	expired expirationPlan
 
@@ -157,7 +159,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	// Delete the due files of the trash. Orphan removal may be disabled, so expiration does it too.
 	onlySweepFailed := committer.Result.Code == result.CleanupIncomplete && ctx.Err() == nil
 	isHealthy := err == nil || outcome.LimitationOf(err) != "" || onlySweepFailed
-	if isHealthy && !o.KeepFiles && !e.opts.SkipPurge {
+	if isHealthy && !o.KeepFiles && !o.SkipPurge {
 		err = cmp.Or(e.purge(ctx, tbl), err)
 	}
 	details.Files.Trash.Purge = e.purged
@@ -377,7 +379,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	// Save the expiring bookmarks. Any bookmark that still lacks a carrier afterward retains its snapshot.
 	if err := e.commitCarriers(ctx, tbl, plan.carriers); err != nil {
 		expirationPlan{}.addTo(e.rep, tbl)
-		return err
+		return e.makeRoomAfter(ctx, tbl, err)
 	}
 	e.opts.retainsBookmarks = true
 	if plan.empty() && len(e.rep.Carried) > 0 && !e.cleanup.IsPending() {
@@ -389,7 +391,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 
 	isPostponed, err := e.commitAll(ctx)
 	if err != nil {
-		return err
+		return e.makeRoomAfter(ctx, tbl, err)
 	}
 
 	// Delete the unreachable files, if there are any.
@@ -494,11 +496,30 @@ func (e *expiration) prepareTrash(ctx context.Context, tbl *table.Table) (wasFul
 	return wasFull, e.cleanup.CheckTrash(ctx, tbl)
 }
 
-// purge permanently deletes the files of the trash whose grace period has ended. It sets SkipPurge, so that Run does
-// not purge a second time.
+// makeRoomAfter purges the due files of the trash if a commit has failed on a store that has no room for it, so that
+// the next run can commit. Such a store may accept the empty file of prepareTrash, and a catalog reports it as any
+// other server error. makeRoomAfter returns commitErr, and adds store.ErrFull if that is the cause.
+func (e *expiration) makeRoomAfter(ctx context.Context, tbl *table.Table, commitErr error) error {
+	isUnexplained := errors.Is(commitErr, outcome.ErrAmbiguous) || outcome.IsUnclassified(commitErr)
+	if !isUnexplained || e.opts.KeepFiles || ctx.Err() != nil || !e.cleanup.LacksRoomForCommit(ctx, tbl) {
+		return commitErr
+	}
+
+	purgeErr := e.purge(ctx, tbl)
+	if n := e.purged.Purged; n > 0 {
+		e.committer.Result.Notes = append(e.committer.Result.Notes,
+			"to make room for the next run, deleted "+textfmt.Count(n, "file")+" of the trash whose grace period had ended")
+	}
+	return errors.Join(fmt.Errorf("%w: %w", store.ErrFull, commitErr), purgeErr)
+}
+
+// purge permanently deletes the files of the trash whose grace period has ended. Only the first call has an effect.
 func (e *expiration) purge(ctx context.Context, tbl *table.Table) (err error) {
+	if e.hasPurged {
+		return nil
+	}
+	e.hasPurged = true
 	o := e.opts
-	e.opts.SkipPurge = true
 	e.purged, err = gc.PurgeTrash(ctx, e.committer.Ownership, tbl, gc.PurgeOptions{DeleteOptions: o.Cleanup.DeleteOptions, DryRun: o.DryRun, MetadataOnly: o.MetadataOnly})
 	return err
 }

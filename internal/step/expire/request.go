@@ -171,7 +171,7 @@ func (expirationChange) Allows(action string) bool {
 }
 
 // KeptFiles tells the operator what has happened to the files if the outcome of the commit is unknown.
-func (expirationChange) KeptFiles() string { return "no file was deleted" }
+func (expirationChange) KeptFiles() string { return "the files of the snapshots are kept" }
 
 // IsApplied reports whether everything that the plan removes is absent from current. The snapshot ID that it returns is
 // always 0, because an expiration creates no snapshot.

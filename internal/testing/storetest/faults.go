@@ -235,6 +235,9 @@ type faultyWriter struct {
 }
 
 func (w *faultyWriter) Write(p []byte) (int, error) {
+	if len(p) == 0 { // A store without space still accepts an empty file.
+		return 0, nil
+	}
 	if _, err := w.backend.faults.inject(w.ctx, Write, w.path); err != nil {
 		return 0, err
 	}
