@@ -50,7 +50,7 @@ type CleanupOptions struct {
 //
 //  1. Resume and Validate, to take over the pending deletes that earlier runs have not finished.
 //  2. CheckOwnership, Predict and CheckTrash, before anything changes.
-//  3. Record before the commit, and Confirm or Abandon after it.
+//  3. Record before the commit. After it, either CheckLostRefs and Confirm, or Abandon.
 //  4. Sweep, to delete the files.
 //  5. Close, to remove the finished pending deletes from the record.
 //
@@ -69,6 +69,9 @@ type Cleanup struct {
 	// obsolete holds the entries that are finished, abandoned or invalid. The next update of _compactor/cleanup.json
 	// removes them.
 	obsolete []*pendingDelete
+	// lost holds the entries that name a lost branch or tag, whose files every Sweep keeps. Each update of
+	// _compactor/cleanup.json stores them.
+	lost []*pendingDelete
 	// outside has the paths of the expired files that _compactor/cleanup.json lists as kept, because they are outside
 	// the directories in which compactor may delete.
 	outside map[string]bool
@@ -137,6 +140,8 @@ func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
 // that another catalog may use, and that metadata file still exists.
 func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
 	c.due = nil
+	c.obsolete = nil
+	c.lost = nil
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil || c.opts.isForbidden(files) {
 		return
@@ -150,6 +155,11 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	for _, r := range pending {
 		// Tables that share a location also share the record.
 		if r.TableUUID != catalog.IdentityOf(tbl).UUID() {
+			continue
+		}
+
+		if r.LostRef != nil {
+			c.lost = append(c.lost, r)
 			continue
 		}
 
@@ -185,9 +195,12 @@ func (c *Cleanup) noteUnresumed(err error) {
 // or presents a live data or delete file as metadata. Close later removes the dropped entries from the record. An entry
 // that cannot be checked leaves the queue too, but stays in the record for a later run.
 //
+// Validate also finds the refs that an interrupted expiration has lost, and releases the lost refs that no longer await
+// recovery.
+//
 // Validate only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
-	if len(c.due) == 0 {
+	if len(c.due)+len(c.lost) == 0 {
 		return nil
 	}
 	// Load the table after the record was read. An older version could predate a commit that the record describes.
@@ -211,9 +224,10 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 			c.due = append(c.due, r)
 		default:
 			c.obsolete = append(c.obsolete, r)
+			c.keepFilesOf(current, r.lostByCommit)
 		}
 	}
-	return nil
+	return c.releaseLostRefs(ctx, current)
 }
 
 // CheckOwnership returns ErrSkipped if another catalog entry or system controls the files of tbl, or if the step would
@@ -308,14 +322,6 @@ func (c *Cleanup) Abandon() {
 		c.obsolete = append(c.obsolete, c.intent)
 		c.intent = nil
 	}
-}
-
-// AbandonAll is like Abandon, but also drops the deletes that are queued for earlier commits. Call it if the commit has
-// dropped a branch or tag, whose snapshot may share files with the snapshots of those commits.
-func (c *Cleanup) AbandonAll() {
-	c.Abandon()
-	c.obsolete = append(c.obsolete, c.due...)
-	c.due = nil
 }
 
 // Confirm queues the snapshots that were passed to Record, so that the next Sweep deletes their files. It also tries to
@@ -436,14 +442,14 @@ func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
 	c.save(ctx, tbl)
 }
 
-// save writes pending to _compactor/cleanup.json, the table's record of unfinished deletes, and removes the entries in
-// c.obsolete from it. A failure is only logged and kept in c.recordErr, because an expiration works without the record.
-// save does nothing if the catalog forbids deletes.
+// save writes pending and c.lost to _compactor/cleanup.json, the table's record of unfinished deletes, and removes the
+// entries in c.obsolete from it. A failure is only logged and kept in c.recordErr, because an expiration works without
+// the record. save does nothing if the catalog forbids deletes.
 func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendingDelete) {
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return
 	}
-	if c.recordErr = updatePendingDeletes(ctx, tbl, pending, c.obsolete); c.recordErr != nil {
+	if c.recordErr = updatePendingDeletes(ctx, tbl, slices.Concat(pending, c.lost), c.obsolete); c.recordErr != nil {
 		c.log.Debug().Err(c.recordErr).Msg("cannot record the cleanup")
 		return
 	}

@@ -58,6 +58,9 @@ type pendingDelete struct {
 	// Outside lists files of expired snapshots that could not be deleted, because they are outside the table's
 	// directories. They wait until the operator permits their location. An entry with such files has no snapshots.
 	Outside []string `json:"outside,omitempty"`
+	// LostRef is a branch or tag that an expiration has dropped by accident. An entry with such a ref deletes nothing.
+	// It keeps the ref's files from all sweeps and from orphan removal, also once the metadata log has forgotten the loss.
+	LostRef *namedRef `json:"lost-ref,omitempty"`
 
 	// UnconfirmedOn is the location of the metadata file that the expiration's commit builds on. It is cleared once
 	// that commit is known to have applied without losing a branch or tag. While it is set, none of the entry's files
@@ -70,7 +73,8 @@ type pendingDelete struct {
 	// entry's files because those metadata files reference them. Otherwise it is empty.
 	KeptFor []string `json:"kept-for,omitempty"`
 
-	isResumed bool // the entry was read from the record, not created by this run
+	isResumed    bool       // the entry was read from the record, not created by this run
+	lostByCommit []namedRef // the refs that isInMetadataLog has seen disappear with the entry's snapshots
 }
 
 // recordedSnapshot is a snapshot as _compactor/cleanup.json stores it, with only the fields that are needed to find its
@@ -276,7 +280,8 @@ func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Tabl
 				delete(removed, id)
 			}
 			isSameCommit := maps.Equal(removed, history.IDSet(history.IDs(tableSnapshots(d.Snapshots))))
-			return isSameCommit && len(lostRefs(before, after)) == 0, nil
+			d.lostByCommit = lostRefs(before, after)
+			return isSameCommit && len(d.lostByCommit) == 0, nil
 		}
 		before = after
 	}

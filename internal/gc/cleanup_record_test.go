@@ -187,9 +187,12 @@ func TestCleanup_DiscardsCommitThatMayHaveLostATag(t *testing.T) {
 			removeOldSnapshots(f, dropTag())
 			hide(f, tagged)
 
-			require.Error(t, gc.CheckLostRefs(t.Context(), base, f.Load()), "the run that has committed must not sweep either")
+			require.Error(t, checkLostRefs(f, base, f.Load()), "the run that has committed must not sweep either")
 			mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
-			require.Equal(t, kept, f.Files())
+			if name == "the log shows the loss" { // The record now names the tag.
+				kept = append(kept, cleanupRecord(f))
+			}
+			require.ElementsMatch(t, kept, f.Files())
 		})
 	}
 }

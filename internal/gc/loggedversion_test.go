@@ -57,5 +57,5 @@ func TestLostRefs_MainNeverAgesOut(t *testing.T) {
 
 	lost := lostRefs(v.refState(), &refState{})
 	require.Len(t, lost, 1)
-	require.Equal(t, table.MainBranch, lost[0].name)
+	require.Equal(t, table.MainBranch, lost[0].Name)
 }

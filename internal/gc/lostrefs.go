@@ -29,13 +29,35 @@ import (
 var errOtherTableMetadata = errors.New("it belongs to another table")
 
 // namedRef is a branch or tag as one metadata file records it, with the details that are needed to report its loss.
+// _compactor/cleanup.json stores lost refs in this form.
 type namedRef struct {
-	table.SnapshotRef
+	Name         string        `json:"name"`
+	Type         table.RefType `json:"type"`
+	SnapshotID   int64         `json:"snapshot-id"`
+	ManifestList string        `json:"manifest-list"` // Manifest list of the ref's snapshot.
+	MetadataFile string        `json:"metadata-file"` // Metadata file that contains the ref.
 
-	name         string
-	manifestList string // Manifest list of the ref's snapshot.
-	metadataFile string // Metadata file that contains the ref.
-	pastMaxAge   bool   // Its snapshot is older than max-ref-age-ms, so the ref's removal is expected.
+	pastMaxAge bool // Its snapshot is older than max-ref-age-ms, so the ref's removal is expected.
+}
+
+// awaitsRecovery reports whether the files of the lost ref must still be kept. That ends once tbl has the ref's name or
+// snapshot again, or once the snapshot's manifest list is gone.
+func (r namedRef) awaitsRecovery(tbl *table.Table, files *store.FS) (bool, error) {
+	if tbl.SnapshotByName(r.Name) != nil || tbl.SnapshotByID(r.SnapshotID) != nil {
+		return false, nil
+	}
+	exists, err := files.Exists(r.ManifestList)
+	if err != nil {
+		return false, fmt.Errorf("check the manifest list of snapshot %d: %w", r.SnapshotID, err)
+	}
+	return exists, nil
+}
+
+// advice tells the operator that the ref was lost, and how to recover or delete its files.
+func (r namedRef) advice(ctx context.Context, tbl *table.Table) string {
+	return fmt.Sprintf("%s %s was lost because its snapshot %d expired while it was being created, and its files are now unreferenced; "+
+		"to recover the data, read the table from %s; to delete the files, run: %s",
+		r.Type, r.Name, r.SnapshotID, r.MetadataFile, textfmt.Command(ctx, "orphans", tablename.Of(tbl))+textfmt.Flag("accept-lost-ref", r.Name))
 }
 
 // refState returns the snapshots and refs of v. If the table's maximum ref age is
@@ -44,9 +66,9 @@ func (v *loggedVersion) refState() *refState {
 	maxAge, err := MaxRefAge(v.Properties)
 	out := &refState{snapshots: history.IDs(v.TableSnapshots()), refs: map[string]namedRef{}}
 	for refName, ref := range v.Refs {
-		entry := namedRef{SnapshotRef: ref, name: refName, metadataFile: v.Path}
+		entry := namedRef{Name: refName, Type: ref.SnapshotRefType, SnapshotID: ref.SnapshotID, MetadataFile: v.Path}
 		if s := v.byID[ref.SnapshotID]; s != nil {
-			entry.manifestList = s.ManifestList
+			entry.ManifestList = s.ManifestList
 			entry.pastMaxAge = err == nil && refName != table.MainBranch && time.Now().UnixMilli()-s.TimestampMs > *cmp.Or(ref.MaxRefAgeMs, &maxAge)
 		}
 		out.refs[refName] = entry
@@ -57,7 +79,7 @@ func (v *loggedVersion) refState() *refState {
 // lacksRefAndSnapshot reports whether the metadata version s has neither a ref with the name of ref, nor the snapshot
 // that ref points at. If the previous version had ref, that is the sign of a lost branch or tag.
 func (s *refState) lacksRefAndSnapshot(ref namedRef) bool {
-	_, has := s.refs[ref.name]
+	_, has := s.refs[ref.Name]
 	return !has && !slices.Contains(s.snapshots, ref.SnapshotID)
 }
 
@@ -81,14 +103,14 @@ func lostRefs(states ...*refState) []namedRef {
 			if before != nil {
 				for _, ref := range before.refs {
 					if !ref.pastMaxAge && state.lacksRefAndSnapshot(ref) {
-						lost[ref.name] = ref
+						lost[ref.Name] = ref
 					}
 				}
 			}
 		}
 		before = state
 	}
-	return slices.SortedFunc(maps.Values(lost), func(a, b namedRef) int { return strings.Compare(a.name, b.name) })
+	return slices.SortedFunc(maps.Values(lost), func(a, b namedRef) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // refHistory reads the refs and snapshot IDs of a table's past metadata files, in order to find lost branches and tags.
@@ -136,25 +158,24 @@ func (h refHistory) states(ctx context.Context, tbl *table.Table, locations []st
 // it is created during an expiration. Without this check, orphan removal would delete the files of that ref. A ref can
 // be recovered while its manifest list exists.
 //
-// accepted names the refs whose loss the operator has accepted. A loss that predates the metadata log is not detected.
-func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, accepted []string) error {
+// recorded are the lost refs in _compactor/cleanup.json. Any other loss that predates the metadata log is not detected.
+// accepted names the refs whose loss the operator has accepted.
+func (h refHistory) checkLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, recorded []namedRef, accepted []string) error {
 	states, err := h.states(ctx, tbl, append(history.MetadataLog(tbl.Metadata()), tbl.MetadataLocation()))
 	if err != nil {
 		return fmt.Errorf("check for lost refs of %s: %w", tablename.Of(tbl), err)
 	}
 
-	for _, ref := range lostRefs(states...) {
-		if slices.Contains(accepted, ref.name) {
+	for _, ref := range append(lostRefs(states...), recorded...) {
+		if slices.Contains(accepted, ref.Name) {
 			continue
 		}
-		recoverable, err := files.Exists(ref.manifestList)
+		recoverable, err := ref.awaitsRecovery(tbl, files)
 		if err != nil {
-			return fmt.Errorf("check the manifest list of snapshot %d: %w", ref.SnapshotID, err)
+			return err
 		}
 		if recoverable {
-			return fmt.Errorf("%s %s was lost because its snapshot %d expired while it was being created, and its files are now unreferenced; "+
-				"to recover the data, read the table from %s; to delete the files, run: %s: %w",
-				ref.SnapshotRefType, ref.name, ref.SnapshotID, ref.metadataFile, textfmt.Command(ctx, "orphans", tablename.Of(tbl))+textfmt.Flag("accept-lost-ref", ref.name), outcome.ErrSkipped)
+			return fmt.Errorf("%s: %w", ref.advice(ctx, tbl), outcome.ErrSkipped)
 		}
 	}
 	return nil
@@ -188,21 +209,6 @@ func refsLostBetween(ctx context.Context, base, after *table.Table) ([]namedRef,
 		return nil, errors.Join(errIncompleteHistory, err)
 	}
 	return lostRefs(states...), nil
-}
-
-// CheckLostRefs checks whether an expiration has dropped a branch or tag that someone created concurrently on an
-// expiring snapshot. No commit requirement can prevent this race, and the catalog silently drops such a ref. base is
-// the version on which the expiration was planned, and after is the table as loaded after the commit.
-//
-// The error wraps ErrConflict if a ref was lost. Any other error means that a loss cannot be ruled out. After any
-// error, no file of the expired snapshots may be deleted.
-func CheckLostRefs(ctx context.Context, base, after *table.Table) error {
-	lost, err := refsLostBetween(ctx, base, after)
-	if err != nil || len(lost) == 0 {
-		return err
-	}
-	return fmt.Errorf("expire %s: %s %s was set to snapshot %d while that snapshot was being expired, and is lost; no file was deleted: %w",
-		tablename.Of(base), lost[0].SnapshotRefType, lost[0].name, lost[0].SnapshotID, outcome.ErrConflict)
 }
 
 // MaxRefAge returns the maximum age of branches and tags that the table properties specify, in milliseconds, or

@@ -8,7 +8,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/storetest"
@@ -186,9 +185,9 @@ func TestCheckLostRefs_FailsOnUnreadableVersion(t *testing.T) {
 	require.NoError(t, err)
 
 	unreadable = tagged
-	require.ErrorIs(t, gc.CheckLostRefs(t.Context(), base, after), storetest.ErrInjected)
+	require.ErrorIs(t, checkLostRefs(f, base, after), storetest.ErrInjected)
 	unreadable = ""
-	require.ErrorIs(t, gc.CheckLostRefs(t.Context(), base, after), outcome.ErrConflict)
+	require.ErrorIs(t, checkLostRefs(f, base, after), outcome.ErrConflict)
 }
 
 // Another table's version says nothing about the refs that this table had at the time.
@@ -199,8 +198,8 @@ func TestCheckLostRefs_RejectsVersionOfOtherTable(t *testing.T) {
 	for _, value := range []string{"b", "c"} {
 		f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"a": value}))
 	}
-	require.NoError(t, gc.CheckLostRefs(t.Context(), base, f.Load()))
+	require.NoError(t, checkLostRefs(f, base, f.Load()))
 
 	require.NoError(t, os.Rename(strings.TrimPrefix(other.MetadataLocation(), "file://"), f.LoggedVersions()[1]))
-	require.ErrorContains(t, gc.CheckLostRefs(t.Context(), base, f.Load()), "history is incomplete")
+	require.ErrorContains(t, checkLostRefs(f, base, f.Load()), "history is incomplete")
 }

@@ -113,6 +113,7 @@ type Orphans struct {
 	// history caches the branches and tags of the table's earlier metadata files. They reveal a ref that a concurrent
 	// expiration has dropped, whose files must not be deleted.
 	history     refHistory
+	lostRefs    []namedRef              // the lost refs that _compactor/cleanup.json lists
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
 	importers   *importers              // the tables that may have imported orphans; nil before the listing
 
@@ -357,7 +358,8 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		return err
 	}
 
-	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised.
+	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised. The
+	// record also names the refs that expirations have lost.
 	_, pending, err := readPendingDeletes(ctx, o.tbl)
 	if err != nil {
 		return err
@@ -366,6 +368,9 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		if !o.opts.EmptyTrash {
 			o.opts.GracePeriod = max(o.opts.GracePeriod, r.GracePeriod)
 		}
+		if r.LostRef != nil && r.TableUUID == catalog.IdentityOf(o.tbl).UUID() {
+			o.lostRefs = append(o.lostRefs, *r.LostRef)
+		}
 	}
 
 	// Stop if the table's metadata may have lost references to files that are still wanted.
@@ -373,7 +378,7 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		return err
 	}
 	o.history = newRefHistory(l.metadataReads())
-	return o.history.checkLostRefs(ctx, o.tbl, o.storage, o.opts.AcceptLostRefs)
+	return o.history.checkLostRefs(ctx, o.tbl, o.storage, o.lostRefs, o.opts.AcceptLostRefs)
 }
 
 // checkOrphanRatio returns ErrSkipped if so many files of a listed directory look like orphans that a mistake is

@@ -52,7 +52,7 @@ func (o *Orphans) recheck(ctx context.Context, tbl *table.Table) error {
 		return fmt.Errorf("another writer added %s to the table after a request to delete it was canceled, and the object store may "+
 			"have executed that request; run %s: %w", o.unanswered[i].Path, textfmt.Command(ctx, "check", tablename.Of(tbl)), outcome.ErrIntegrity)
 	}
-	return o.history.checkLostRefs(ctx, tbl, o.storage, o.opts.AcceptLostRefs)
+	return o.history.checkLostRefs(ctx, tbl, o.storage, o.lostRefs, o.opts.AcceptLostRefs)
 }
 
 // isReferenced reports whether file, which Find took for an orphan, has since been added to the table under any

@@ -56,7 +56,8 @@ const defaultSweepBatch = 1_000_000
 //   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
 //   - No table of the catalog references it that writes to the same location, has the file in its own directory, or has
 //     imported the file.
-//   - The table contains none of the expired snapshots, and no ref was lost (CheckLostRefs).
+//   - The table contains none of the expired snapshots, and their commit has lost no ref (Cleanup.CheckLostRefs).
+//   - No ref that another commit has lost references it (pendingDelete.LostRef).
 //   - No snapshot of the table references the file, and it is not a current or logged metadata file.
 //     Equivalent spellings of a location count as the same file.
 //
@@ -84,7 +85,7 @@ type sweep struct {
 	scan     *reachability    // the manifests of the expired and the retained snapshots
 
 	// atBoundary has the files of snapshots that the expiration retained, but that another expiration has removed
-	// since. They are kept, because that expiration may have meant to keep them.
+	// since. They are kept, because that expiration may have meant to keep them. It also has the files of lost refs.
 	atBoundary protectedFiles
 	unresolved []string       // metadata files that another catalog may use
 	protected  protectedFiles // files that one of the unresolved metadata files references
@@ -163,6 +164,9 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	reader := manifest.Reader{Storage: storage, IgnoreMissing: true, IgnoreCounts: true}
 	s.atBoundary = protectedFiles{}
 	if err := s.atBoundary.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
+		return nil, err
+	}
+	if err := s.atBoundary.addSnapshots(ctx, reader, c.lostSnapshots(), retained); err != nil {
 		return nil, err
 	}
 

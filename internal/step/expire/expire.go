@@ -467,10 +467,9 @@ func (e *expiration) commit(ctx context.Context, c *expirationCommit) error {
 	defer cancel()
 	after, err := committer.Reload(ctx)
 	if err == nil {
-		err = gc.CheckLostRefs(ctx, c.base, after)
+		err = e.cleanup.CheckLostRefs(ctx, c.base, after)
 	}
 	if errors.Is(err, outcome.ErrConflict) {
-		e.cleanup.AbandonAll()
 		return err
 	}
 	if err != nil {

@@ -361,7 +361,8 @@ func TestExpire_KeepsFilesOfLostTag(t *testing.T) {
 	_, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorIs(t, err, outcome.ErrConflict)
 	require.Nil(t, f.Load().SnapshotByName("late"))
-	require.Equal(t, files, f.Files(), "no record tells a later run to delete them")
+	record := strings.TrimPrefix(f.Load().Location(), "file://") + "/_compactor/cleanup.json"
+	require.ElementsMatch(t, append(files, record), f.Files())
 }
 
 // Delete files may compare a dropped column, whose type only an old schema has.

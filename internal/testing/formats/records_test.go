@@ -74,6 +74,23 @@ func TestCleanup_IsFinished(t *testing.T) {
 	}
 }
 
+func TestCleanup_KeepsFilesOfLostRef(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	tbl := f.CreateWithFiles(1)
+	shared := tabletest.Files(t, tbl)[0]
+	record := readFixture(t, "0.7.0/cleanup-lost-ref.json", variablesOf(f))
+	tabletest.AppendFiles(t, tbl, 1, 1)
+	f.RewriteAll()
+	f.CommitUpdates(table.NewRemoveSnapshotsUpdate(history.IDs(tbl.Metadata().Snapshots()), false))
+	writeRecord(f, "cleanup.json", record)
+
+	rep, err := f.Apply(maintenance.ExpireOptions{})
+	require.NoError(t, err)
+	require.Len(t, rep.Expire.Snapshots, 1)
+	require.FileExists(t, localPath(shared))
+}
+
 // createNeglected creates a table whose compaction is postponed, because its branch setting names no branch.
 func createNeglected(f *steptest.Fixture) {
 	tabletest.AppendFilesInOneCommit(f.T, f.CreateTable(f.Ident, steptest.WithProps("compactor.branch", "dropped")), 6, 1)
