@@ -69,7 +69,7 @@ func TestRun_RedirectsFlagsOfSteps(t *testing.T) {
 	require.Contains(t, f.compactor("run", "--target-file-size-bytes=1", "a.b").stderr, "set defaults.compact.target_file_size;")
 }
 
-func TestStepCommand_OverridesOptOutOnlyForSelectedTables(t *testing.T) {
+func TestStepCommand_OverridesOptOutOnlyForNamedTables(t *testing.T) {
 	t.Parallel()
 	l := newLocalTable(t)
 	l.requireExit(0, "compact watched.events")
@@ -81,8 +81,10 @@ func TestStepCommand_OverridesOptOutOnlyForSelectedTables(t *testing.T) {
 	before := snapshots()
 	require.Greater(t, before, 1)
 
-	require.Contains(t, l.requireExit(0, "expire --all --older-than 0s"), "property compactor.expire.enabled")
-	require.Equal(t, before, snapshots())
-	l.requireExit(0, "expire watched.* --older-than 0s")
+	for _, tables := range []string{"--all", "watched.*", "*"} {
+		require.Contains(t, l.requireExit(0, "expire --older-than 0s "+tables), "property compactor.expire.enabled")
+		require.Equal(t, before, snapshots())
+	}
+	l.requireExit(0, "expire watched.events --older-than 0s")
 	require.Equal(t, 1, snapshots())
 }

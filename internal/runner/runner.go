@@ -144,7 +144,7 @@ type Job struct {
 	Configs map[string]*config.Config
 	// Explicit is true if the caller has asked for these steps in particular, as "compactor expire" and
 	// Maintainer.Apply do, and false for a scheduled run. A step then runs even if the policy does not enable it, and
-	// fails if it does not apply to the table. With Tables.All, a table can still opt out of a step.
+	// fails if it does not apply to the table. A table that Tables.All or a glob selects can still opt out of a step.
 	Explicit bool
 
 	selection Selection // the expansion of Tables; set by Runner.Run

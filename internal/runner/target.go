@@ -126,7 +126,8 @@ func (t Target) forStep(op Operation, j Job) Target {
 
 	t.explicit = j.Explicit
 	t.named = j.selection.IsNamed(t.Table.Identifier())
-	if enabled := t.Policy.Switch(op.Traits().Name); t.explicit && enabled != nil && (!j.Tables.All || t.optOut(op) == "") {
+	overridesOptOut := t.named && !j.Tables.All
+	if enabled := t.Policy.Switch(op.Traits().Name); t.explicit && enabled != nil && (overridesOptOut || t.optOut(op) == "") {
 		*enabled = true
 	}
 	return t

@@ -208,8 +208,9 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Repo
 // report and the error are as for [Maintainer.Run].
 //
 // Unlike Run, Apply runs a step even if the policy does not enable it, and returns an error for a step that does not
-// apply to a table. With Tables.All, however, a step still skips the tables that disable it in their properties or in
-// the tables section of Config.YAML. A table that is disabled altogether is changed only by a repair or a restore.
+// apply to a table. With Tables.All or Tables.Globs, however, a step still skips the tables that disable it in their
+// properties or in the tables section of Config.YAML. A table that is disabled altogether is changed only by a repair
+// or a restore.
 //
 // Repairing, restoring and a sharded compaction require tables to be the name of exactly one table.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
