@@ -237,7 +237,7 @@ func orphansKeys() []*key {
 		{name: "orphans.older_than", doc: "Minimum age of an orphan file, measured by the object store's clock.",
 			def: "72h",
 			low: "24h", high: "36500d", lowReason: minOrphanAgeReason},
-		{name: "orphans.max_ratio", doc: "Stop if more than this ratio of the listed files appear to be orphans.",
+		{name: "orphans.max_ratio", doc: "Stop if more than this ratio of the listed files appear to be orphans. The check starts at 100 orphans.",
 			def: "0", low: "0.0001", high: "1", zeroDoc: "no limit with the trash, otherwise 0.5"},
 		{name: keyGracePeriod, doc: "How long removed files stay in the table's trash, from which compactor restore puts them back. Files keep the period that they were trashed with.",
 			def: "7d", low: "1s", high: "36500d", zeroDoc: "delete files at once"},
