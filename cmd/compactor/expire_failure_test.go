@@ -252,8 +252,9 @@ func TestExpire_ConcurrentTag(t *testing.T) {
 	r = f.runOnTable("orphans", "--accept-lost-ref", "audit-2026")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
-	f.requireOnlyLiveObjects()
 	require.Equal(t, "nothing-to-do", f.runOnTable("orphans").step(t).Status, "the loss needs to be accepted only once")
+	require.NotContains(t, f.runOnTable("expire", "--older-than", "0s").stdout, "audit-2026")
+	f.requireOnlyLiveObjects()
 }
 
 // injectCatalogConfig adds a property to the config of the catalog's load table response.
