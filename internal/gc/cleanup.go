@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -69,8 +70,7 @@ type Cleanup struct {
 	// obsolete holds the entries that are finished, abandoned or invalid. The next update of _compactor/cleanup.json
 	// removes them.
 	obsolete []*pendingDelete
-	// lost holds the entries that name a lost branch or tag, whose files every Sweep keeps. Each update of
-	// _compactor/cleanup.json stores them.
+	// lost holds the entries that name a lost branch or tag, whose files every Sweep keeps.
 	lost []*pendingDelete
 	// outside has the paths of the expired files that _compactor/cleanup.json lists as kept, because they are outside
 	// the directories in which compactor may delete.
@@ -132,24 +132,23 @@ func (c *Cleanup) Unfinished() (snapshots int) {
 func (c *Cleanup) IsPending() bool { return len(c.due) > 0 }
 
 // Resume reads _compactor/cleanup.json, in which earlier expirations have recorded the deletes that they have not
-// finished, and queues those deletes for the next Sweep. It only reads, and sends one request if there is no record. If
-// the record cannot be read, Resume only adds a note, because leftover files are harmless.
+// finished, and queues those deletes for the next Sweep. It only reads, and sends one request if there is no record. A
+// failed read is an error, because the record may name a lost ref whose files must be kept.
 //
 // isExpiring says whether the step will expire more snapshots, and so will call Sweep in any case. If it is false,
 // Resume does not queue deletes that are still blocked: an earlier Sweep has kept the files because of a metadata file
 // that another catalog may use, and that metadata file still exists.
-func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) {
+func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool) error {
 	c.due = nil
 	c.obsolete = nil
 	c.lost = nil
 	files, err := tableio.Open(ctx, tbl)
 	if err != nil || c.opts.isForbidden(files) {
-		return
+		return err
 	}
 	_, pending, err := readPendingDeletes(ctx, tbl)
 	if err != nil {
-		c.noteUnresumed(err)
-		return
+		return fmt.Errorf("look up the files that earlier expirations have kept: %w", err)
 	}
 
 	for _, r := range pending {
@@ -158,6 +157,7 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 			continue
 		}
 
+		r.isResumed = true
 		if r.LostRef != nil {
 			c.lost = append(c.lost, r)
 			continue
@@ -178,15 +178,10 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 				continue
 			}
 		}
-		r.isResumed = true
 		c.due = append(c.due, r)
 	}
 	c.adviseOutside(ctx, tbl, nil)
-}
-
-// noteUnresumed tells the operator that err has prevented this run from finishing the deletes of earlier expirations.
-func (c *Cleanup) noteUnresumed(err error) {
-	c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
+	return nil
 }
 
 // Validate compares the unfinished deletes that Resume has queued with the current table, because anyone who can write
@@ -196,7 +191,7 @@ func (c *Cleanup) noteUnresumed(err error) {
 // that cannot be checked leaves the queue too, but stays in the record for a later run.
 //
 // Validate also finds the refs that an interrupted expiration has lost, and releases the lost refs that no longer await
-// recovery.
+// recovery. It fails if a read that would reveal such a ref fails.
 //
 // Validate only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
@@ -217,8 +212,10 @@ func (c *Cleanup) Validate(ctx context.Context) error {
 	c.due = nil
 	for _, r := range resumed {
 		switch isValid, err := r.isValid(ctx, current, retained); {
+		case errors.Is(err, errIncompleteHistory):
+			return err
 		case err != nil:
-			c.noteUnresumed(err)
+			c.note("the cleanup of earlier expirations was not resumed: " + outcome.OneLine(err))
 		case isValid:
 			r.UnconfirmedOn = ""
 			c.due = append(c.due, r)
@@ -442,14 +439,15 @@ func (c *Cleanup) Close(ctx context.Context, tbl *table.Table) {
 	c.save(ctx, tbl)
 }
 
-// save writes pending and c.lost to _compactor/cleanup.json, the table's record of unfinished deletes, and removes the
-// entries in c.obsolete from it. A failure is only logged and kept in c.recordErr, because an expiration works without
-// the record. save does nothing if the catalog forbids deletes.
+// save writes pending and the lost refs that this run has found to _compactor/cleanup.json, the table's record of
+// unfinished deletes, and removes the entries in c.obsolete from it. A failure is only logged and kept in c.recordErr,
+// because an expiration works without the record. save does nothing if the catalog forbids deletes.
 func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendingDelete) {
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return
 	}
-	if c.recordErr = updatePendingDeletes(ctx, tbl, slices.Concat(pending, c.lost), c.obsolete); c.recordErr != nil {
+	found := slices.DeleteFunc(slices.Clone(c.lost), func(r *pendingDelete) bool { return r.isResumed })
+	if c.recordErr = updatePendingDeletes(ctx, tbl, slices.Concat(pending, found), c.obsolete); c.recordErr != nil {
 		c.log.Debug().Err(c.recordErr).Msg("cannot record the cleanup")
 		return
 	}

@@ -1,6 +1,8 @@
 package gc_test
 
 import (
+	"io/fs"
+	"os"
 	"strings"
 	"testing"
 
@@ -131,4 +133,73 @@ func TestCleanup_FailedRequestReleasesNoLostTag(t *testing.T) {
 	unreadable = ""
 	mustExpire(f, maintenance.ExpireOptions{RetainLast: 1})
 	require.Equal(t, int64(3), taggedRows(t, tagged))
+}
+
+// Only the record names a lost tag, or after a crash the metadata log. Without them, nothing may expire.
+func TestCleanup_FailedReadHidesNoLostTag(t *testing.T) {
+	t.Parallel()
+	for name, isKilled := range map[string]bool{"the record": false, "the metadata log": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var unreadable string
+			f := newFailingFixture(t, func(c storetest.Call) bool { return c.Path == unreadable })
+			tagged := loseTag(f, maintenance.ExpireOptions{}, isKilled)
+			tbl, files := f.Load(), f.Files()
+
+			unreadable = "file://" + cleanupRecord(f)
+			if isKilled {
+				unreadable = tagged.MetadataLocation()
+			}
+			_, err := f.Apply(maintenance.ExpireOptions{RetainLast: 1})
+			require.ErrorIs(t, err, storetest.ErrInjected)
+			f.RequireUnchanged(tbl, files)
+
+			unreadable = ""
+			require.Len(t, mustExpire(f, maintenance.ExpireOptions{RetainLast: 1}).Expire.Snapshots, 2)
+			require.Equal(t, int64(3), taggedRows(t, tagged))
+		})
+	}
+}
+
+// No later run could read such a file either, so it must not stop expiration.
+func TestCleanup_UnusableLogStopsNoExpiration(t *testing.T) {
+	t.Parallel()
+	for name, isDenied := range map[string]bool{"corrupt": false, "denied": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := newDeadFiles(t, maintenance.ExpireOptions{}, 1)
+			base := d.Load()
+			gc.NewCleanup(newOwnerOf(d.Fixture), gc.CleanupOptions{}, zerolog.Nop()).Record(t.Context(), base, base.Metadata().Snapshots()[:1])
+			removeOldSnapshots(d.Fixture)
+			tabletest.AppendFiles(t, d.Load(), 2, 1)
+			if isDenied {
+				d.fault = func(c storetest.Call) error {
+					if c.Path == base.MetadataLocation() {
+						return fs.ErrPermission
+					}
+					return nil
+				}
+			} else {
+				require.NoError(t, os.Truncate(strings.TrimPrefix(base.MetadataLocation(), "file://"), 100))
+			}
+
+			rep := mustExpire(d.Fixture, maintenance.ExpireOptions{RetainLast: 1})
+			require.Contains(t, strings.Join(rep.Notes, " "), "was not resumed")
+			require.Len(t, d.Load().Metadata().Snapshots(), 1)
+		})
+	}
+}
+
+func TestCleanup_NoOpLeavesRecordOfLostTagAlone(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	loseTag(f, maintenance.ExpireOptions{}, false)
+	f.AgeAllFiles()
+	before, err := os.Stat(cleanupRecord(f))
+	require.NoError(t, err)
+
+	mustExpire(f, maintenance.ExpireOptions{RetainLast: 3})
+	after, err := os.Stat(cleanupRecord(f))
+	require.NoError(t, err)
+	require.Equal(t, before.ModTime(), after.ModTime())
 }

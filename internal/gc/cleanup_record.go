@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/store"
 	"compactor/internal/store/records"
 	"compactor/internal/store/tableio"
 	"compactor/internal/store/tablepath"
@@ -258,7 +260,8 @@ func (d *pendingDelete) isValid(ctx context.Context, current *table.Table, retai
 // isInMetadataLog reports whether the metadata log of current proves that d's commit has applied. That requires a
 // single commit, after the version d.UnconfirmedOn, that has removed exactly d's snapshots and has lost no ref. It is
 // needed if a run ended between sending its commit and confirming it. The result is false if the log no longer reaches
-// back far enough, or if one of its files is missing.
+// back far enough, or if one of its files is missing. An error wraps errIncompleteHistory, unless a file is corrupt or
+// the job may not read it. Waiting would not reveal a lost ref in those cases.
 func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Table) (bool, error) {
 	log := append(history.MetadataLog(current.Metadata()), current.MetadataLocation())
 	base := slices.IndexFunc(log, func(file string) bool { return tablepath.Parse(file) == tablepath.Parse(d.UnconfirmedOn) })
@@ -270,8 +273,13 @@ func (d *pendingDelete) isInMetadataLog(ctx context.Context, current *table.Tabl
 	var before *refState
 	for _, file := range log[base:] {
 		states, err := newRefHistory(1).states(ctx, current, []string{file})
-		if err != nil || states[0] == nil {
+		switch {
+		case errors.Is(err, table.ErrInvalidMetadata) || store.IsDenied(err):
 			return false, err
+		case err != nil:
+			return false, fmt.Errorf("%w: %w", errIncompleteHistory, err)
+		case states[0] == nil:
+			return false, nil
 		}
 		after := states[0]
 		if before != nil && !d.hasAny(after.snapshots) {

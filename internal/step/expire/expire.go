@@ -218,9 +218,9 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 
 	// Take over the files that earlier runs have left. Their record is untrusted.
 	if !e.opts.KeepFiles {
-		e.cleanup.Resume(ctx, tbl, len(plan.snapshots) > 0)
+		err = e.cleanup.Resume(ctx, tbl, len(plan.snapshots) > 0)
 	}
-	if findsDeadFiles {
+	if err == nil && findsDeadFiles {
 		err = e.cleanup.Validate(ctx)
 	}
 	if err != nil || !e.hasWork(plan) {

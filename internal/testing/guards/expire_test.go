@@ -188,6 +188,21 @@ var expireGuards = []guard{
 		test:        "TestCleanup_LaterRunsKeepFilesOfLostTag",
 	},
 	{
+		name:        "a record that cannot be read may name a lost tag",
+		file:        "internal/step/expire/expire.go",
+		snippet:     "err = e.cleanup.Resume(",
+		replacement: "_ = e.cleanup.Resume(",
+		test:        "TestCleanup_FailedReadHidesNoLostTag",
+		pkg:         "internal/gc",
+	},
+	{
+		name:        "a metadata log that cannot be read may show a lost tag",
+		file:        "internal/gc/cleanup.go",
+		snippet:     "case errors.Is(err, errIncompleteHistory):",
+		replacement: "case false && errors.Is(err, errIncompleteHistory):",
+		test:        "TestCleanup_FailedReadHidesNoLostTag",
+	},
+	{
 		name:        "orphan removal knows a lost tag that the metadata log has forgotten",
 		file:        "internal/gc/lostrefs.go",
 		snippet:     "append(lostRefs(states...), recorded...)",
