@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -37,6 +38,18 @@ func compactDenied(f *steptest.Fixture) result.Step {
 	rep, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
 	require.ErrorContains(f.T, err, "rejected by the catalog")
 	return rep
+}
+
+func TestRejected_UnsentCommitDoesNotBlameCatalog(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	f.CreateWithFiles(2)
+	f.Catalog.NextCommitErr = &catalog.CommitError{Ident: f.Ident, Outcome: catalog.Rejected, Err: syscall.ENOSPC}
+
+	_, err := f.Apply(maintenance.CompactOptions{RewriteAll: true})
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	require.ErrorContains(t, err, "not sent")
+	require.NotContains(t, err.Error(), "by the catalog")
 }
 
 // compactUnnoticed runs a compaction whose commit is applied, but that gets an error status and then cannot load the table.

@@ -182,7 +182,11 @@ func (t *transaction) exchange(ctx context.Context, req Request, deadline time.T
 		}
 		return v, nil
 	case catalog.Rejected:
-		return t.resolveRejection(sendCtx, req, fmt.Errorf("commit %s: rejected by the catalog: %w", c.Name(), err))
+		// A commit that was never sent has failed elsewhere, for example while writing its metadata file.
+		if response, ok := errors.AsType[*catalog.CommitError](err); ok && response.Sent {
+			err = fmt.Errorf("commit %s: rejected by the catalog: %w", c.Name(), err)
+		}
+		return t.resolveRejection(sendCtx, req, err)
 	case catalog.Conflict:
 		return c.resolve(ctx, req, err, true)
 	default:
