@@ -53,8 +53,12 @@ func (c *Config) ShortenedRetention(table string, props map[string]string, step 
 		if value != formatValue(k.field(&resolved)) {
 			source = "the command line"
 		}
-		notes = append(notes, fmt.Sprintf("%s shortens the table's own retention: %s is %s instead of %s (%s)",
-			source, k.name, value, formatValue(k.field(&owner.Policy)), owner.Set[k.name]))
+		effect := "shortens the table's own retention"
+		if k.name == step+".enabled" {
+			effect = "runs a step that the table disables"
+		}
+		notes = append(notes, fmt.Sprintf("%s %s: %s is %s instead of %s (%s)",
+			source, effect, k.name, value, formatValue(k.field(&owner.Policy)), owner.Set[k.name]))
 	}
 	return notes
 }

@@ -42,6 +42,19 @@ func TestShortenedRetention_NamesFlagAndEntry(t *testing.T) {
 	assert.Empty(t, c.ShortenedRetention("sales.t", props, "orphans", c.PolicyFor("sales.t", props)))
 }
 
+func TestShortenedRetention_NamesDisabledStep(t *testing.T) {
+	c := mustLoad(t, yamlSource(minimalYAML))
+	for _, step := range []string{"expire", "orphans"} {
+		props := map[string]string{"compactor." + step + ".enabled": "false"}
+		applied := c.PolicyFor("sales.t", props)
+		applied.Expire.Enabled = true
+		applied.Orphans.Enabled = true
+
+		want := "the command line runs a step that the table disables: " + step + ".enabled is true instead of false (table property compactor." + step + ".enabled)"
+		assert.Equal(t, []string{want}, c.ShortenedRetention("sales.t", props, step, applied))
+	}
+}
+
 func TestRetention_RejectsBareMinutesInEverySource(t *testing.T) {
 	resolve := func(source, key, value string) (string, error) {
 		section, name, _ := strings.Cut(key, ".")
