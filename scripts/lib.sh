@@ -19,8 +19,9 @@ azurite_version=3.38.0
 seaweedfs_version=4.18
 garage_version=2.2.0
 
-# The newest Maven on conda-forge. It only downloads jars.
-maven_version=3.9.16
+maven_version=3.10.3
+# The newest Maven on conda-forge, which only downloads the release above.
+conda_maven_version=3.9.16
 shellcheck_version=0.11.0
 rclone_version=1.73.3
 rattler_version=0.30.2

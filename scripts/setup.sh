@@ -27,6 +27,8 @@ set -euo pipefail
 python_version=$(<"$root/.python-version")
 velox_python_version=3.13
 
+maven_home=$cache/maven-$maven_version
+
 as_root() {
 	if [ "$(id -u)" = 0 ]; then
 		"$@"
@@ -184,7 +186,20 @@ from_conda() {
 }
 
 # require_java installs the JDK and Maven.
-require_java() { from_conda "openjdk=$java_version maven=$maven_version" "java-$java_version"; }
+require_java() {
+	from_conda "openjdk=$java_version maven=$conda_maven_version" "java-$java_version"
+	if [ ! -d "$maven_home" ]; then
+		log "installing Maven $maven_version"
+		install_cached "maven-$maven_version" maven_release || die "Maven $maven_version could not be installed"
+	fi
+}
+
+# maven_release DIR unpacks Maven into DIR. conda-forge's Maven downloads it, so that the user's mirrors apply.
+maven_release() {
+	maven_home=$cache/java-$java_version from_maven "org.apache.maven:apache-maven:$maven_version:tar.gz:bin" "$1" &&
+		tar -xzf "$1/apache-maven-bin.tar.gz" -C "$1" --strip-components 1 &&
+		rm "$1/apache-maven-bin.tar.gz"
+}
 
 # require_java17 also installs the JDK of the engines that need an older one.
 require_java17() {
@@ -202,7 +217,7 @@ mvn() {
 	fi
 	# Java ignores HOME, and the account's own home may not exist. MAVEN_OPTS cannot hold spaces.
 	[[ ! -w ${HOME:-} || $HOME == *" "* ]] || options+=" -Duser.home=$HOME"
-	JAVA_HOME=$java_home MAVEN_OPTS="$options ${MAVEN_OPTS:-}" "$cache/java-$java_version/bin/mvn" "$@"
+	JAVA_HOME=$java_home MAVEN_OPTS="$options ${MAVEN_OPTS:-}" "$maven_home/bin/mvn" "$@"
 }
 
 # python_env VERSION REQUIREMENT... DIR creates a virtual environment of that Python release. Once it
