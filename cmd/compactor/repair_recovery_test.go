@@ -336,7 +336,7 @@ func TestRepair_RollbackAndRepointStateTheLoss(t *testing.T) {
 
 	require.Contains(t, r.requireExit(2, rollBack+"1 --drop-missing-files -o json"), "cannot be combined")
 	require.Contains(t, r.compactor(strings.Fields(fmt.Sprint(rollBack, audit, " -o json"))...).stdout, "is not a retained ancestor")
-	require.Contains(t, r.compactor("repair", "watched.events", "-o", "json", "--repoint-to", first.MetadataLocation()).stdout, "storage has commits")
+	require.Contains(t, r.requireExit(3, "repair watched.events -o json --repoint-to "+first.MetadataLocation()), "use --rollback-to")
 	_, other := sampleTable(t)
 	require.Contains(t, r.compactor("repair", "watched.events", "-o", "json", "--repoint-to", other.MetadataLocation()).stdout, "another table")
 

@@ -26,6 +26,9 @@ import (
 // metadata file, that file may be a commit that lost against it.
 const commitRaceWindow = 10 * time.Minute
 
+// ErrUnknownCommits marks the ErrSkipped of a table whose storage has commits that the checked version lacks.
+var ErrUnknownCommits = errors.New("storage has commits that the table lacks")
+
 // hadoopMetadataName matches vN.metadata.json and its compressed forms.
 var hadoopMetadataName = regexp.MustCompile(`^v(\d+)\.`)
 
@@ -351,8 +354,8 @@ func (l *metadataLineage) divergedError(v *metadatafile.Outline) error {
 		diverged = append(diverged, path.Base(entry.MetadataFile))
 	}
 
-	return fmt.Errorf("the catalog entry of %s is stale or shares its files with another table: it points to %s, but storage has commits "+
+	return outcome.Mark(ErrUnknownCommits, fmt.Errorf("the catalog entry of %s is stale or shares its files with another table: it points to %s, but storage has commits "+
 		"that were made through another name or catalog (%s); maintain the table through the entry that its writers use, or, "+
 		"to discard those commits, move their metadata files out of the table's location: %w",
-		tablename.Of(l.tbl), l.tbl.MetadataLocation(), textfmt.JoinTruncated(diverged), outcome.ErrSkipped)
+		tablename.Of(l.tbl), l.tbl.MetadataLocation(), textfmt.JoinTruncated(diverged), outcome.ErrSkipped))
 }

@@ -92,9 +92,10 @@ func (c *Checker) rejectMissedCommit(ctx context.Context, l *metadataLineage) er
 		return err
 	}
 	name := tablename.Of(l.tbl)
-	return outcome.WithLimitation(outcome.LimitationUnregisteredCommit, fmt.Errorf("the catalog entry of %s may be stale: storage has the newer "+
+	err = fmt.Errorf("the catalog entry of %s may be stale: storage has the newer "+
 		"metadata file %s, so nothing is committed before the table's next write; if writers use another catalog or none, maintain the table there; "+
-		"if the catalog reads from a replica, wait for it; if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(textfmt.CommandsOf(ctx), name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped))
+		"if the catalog reads from a replica, wait for it; if the commit failed, run: %s: %w", name, newer.Path, DiscardCommand(textfmt.CommandsOf(ctx), name, Verdict{Unresolved: l.unresolved}.UnresolvedFiles()...), outcome.ErrSkipped)
+	return outcome.WithLimitation(outcome.LimitationUnregisteredCommit, outcome.Mark(ErrUnknownCommits, err))
 }
 
 // awaitCommit gives the writer of the metadata file v time to update the catalog. It polls until the catalog points to

@@ -2,12 +2,14 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/metadatafile"
@@ -69,8 +71,9 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 
 	// Confirm that the target belongs to this table, and report what is given up.
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
+	var goesBack bool
 	if lost == nil {
-		err = compareVersions(ctx, committer, target, &report)
+		goesBack, err = compareVersions(ctx, committer, target, &report)
 	} else {
 		err = describeLoss(committer, target, lost.Findings[0], &report)
 	}
@@ -84,6 +87,12 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 	isNewest := lost != nil && slices.Contains(lost.Findings[0].Candidates, target.MetadataLocation())
 	if isNewest && outcome.LimitationOf(err) == outcome.LimitationUnregisteredCommit {
 		err = nil
+	}
+
+	// The advice of that check assumes that the entry points to target, and would discard the table's current version.
+	if goesBack && errors.Is(err, ownership.ErrUnknownCommits) {
+		return report, fmt.Errorf("%s is older than the table's current metadata file, and the later files would look like commits through another catalog; "+
+			"to give up commits, use --rollback-to; to undo an expiration, follow the report of restore: %w", target.MetadataLocation(), outcome.ErrSkipped)
 	}
 	if err != nil || o.DryRun {
 		return report, err
@@ -112,17 +121,17 @@ func describeLoss(committer *commit.Committer, target *table.Table, lost check.F
 	return nil
 }
 
-// compareVersions lists in report.GivenUp the snapshots that the table's current version has and target lacks. It
-// returns an error if target belongs to another table.
-func compareVersions(ctx context.Context, committer *commit.Committer, target *table.Table, report *result.Repair) error {
+// compareVersions lists in report.GivenUp the snapshots that the table's current version has and target lacks, and
+// reports whether target is the older version. It returns an error if target belongs to another table.
+func compareVersions(ctx context.Context, committer *commit.Committer, target *table.Table, report *result.Repair) (isOlder bool, _ error) {
 	current, err := committer.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
 	if err != nil {
-		return fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)
+		return false, fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)
 	}
 	for _, snapshot := range current.Metadata().Snapshots() {
 		if target.SnapshotByID(snapshot.SnapshotID) == nil {
 			report.GivenUp = append(report.GivenUp, result.NewCommit(&snapshot))
 		}
 	}
-	return nil
+	return target.Metadata().LastUpdatedMillis() <= current.Metadata().LastUpdatedMillis(), nil
 }

@@ -88,3 +88,19 @@ func TestRepoint_RejectsAnotherTableAfterLostMetadata(t *testing.T) {
 
 	f.RequireRepaired(maintenance.RepairOptions{RepointTo: own}, rows)
 }
+
+// Advice to discard the later metadata files would include the table's current file.
+func TestRepoint_EarlierVersionSuggestsRollback(t *testing.T) {
+	for _, commits := range []int{1, 2} {
+		f := steptest.New(t, steptest.Options{})
+		earlier := f.CreateWithFiles(1).MetadataLocation()
+		current := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), commits, 1).MetadataLocation()
+		f.PointEntry(f.Ident, current)
+
+		rep, err := f.Apply(maintenance.RepairOptions{RepointTo: earlier})
+		require.ErrorIs(t, err, outcome.ErrSkipped)
+		require.Contains(t, rep.Reason, "to give up commits, use --rollback-to")
+		require.NotRegexp(t, "--discard-commit|move their metadata files", rep.Reason)
+		require.Equal(t, current, f.Load().MetadataLocation())
+	}
+}
