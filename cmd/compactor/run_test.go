@@ -51,6 +51,19 @@ func TestRun_FlagsEnableStepsUnlessTableOptsOut(t *testing.T) {
 	}
 }
 
+func TestRun_SuggestsNoFlagIfTableForbidsDeletes(t *testing.T) {
+	t.Parallel()
+	l := newLocalTable(t)
+	l.setProperties(iceberg.Properties{"gc.enabled": "false"})
+
+	for _, command := range []string{"run", "inspect"} {
+		out := l.requireExit(0, command+" watched.events")
+		require.Regexp(t, `expire +disabled by table property gc.enabled`, out)
+		require.Regexp(t, `orphans +disabled by table property gc.enabled`, out)
+		require.NotContains(t, out, "enable it with")
+	}
+}
+
 func TestRun_RedirectsFlagsOfSteps(t *testing.T) {
 	t.Parallel()
 	flags := map[string][]string{}

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
@@ -83,6 +84,12 @@ func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 	}
 	if code == result.StepDisabled {
 		rep.Detail = t.optOut(op)
+
+		// Enabling the step would not help if the table forbids deletes.
+		deletes := rep.Step == result.StepExpire || rep.Step == result.StepOrphans
+		if deletes && outcome.LimitationOf(ownership.MayDelete(t.Table.Properties())) == outcome.LimitationGCDisabled {
+			rep.Detail = "table property " + table.GCEnabledKey
+		}
 		if reclaimer, ok := op.(Reclaimer); ok {
 			rep.ReclaimableBytes = reclaimer.ReclaimableBytes(t)
 		}
