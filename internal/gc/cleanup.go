@@ -191,7 +191,7 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 // that cannot be checked leaves the queue too, but stays in the record for a later run.
 //
 // Validate also finds the refs that an interrupted expiration has lost, and releases the lost refs that no longer await
-// recovery. It fails if a read that would reveal such a ref fails.
+// recovery. It fails if a request fails that a later run could repeat to find such a ref.
 //
 // Validate only reads, and must precede Predict and Sweep.
 func (c *Cleanup) Validate(ctx context.Context) error {
