@@ -29,7 +29,7 @@ import (
 // requests.
 func newRemoteSigningFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true}))
+	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, IsOld: true}))
 	tabletest.AppendFiles(t, f.create(), 3, 2)
 	f.unsetS3Credentials()
 

@@ -30,7 +30,7 @@ func TestRestore_TrashPurgeAndRestore(t *testing.T) {
 	}{
 		"static credentials": {newFixture, copySuffix},
 		"vended credentials": {lakekeeper(testenv.LakekeeperOptions{}), copySuffix},
-		"remote signing":     {lakekeeper(testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true}), copySuffix},
+		"remote signing":     {lakekeeper(testenv.LakekeeperOptions{RemoteSigning: true}), copySuffix},
 		"versioned bucket":   {newVersionedFixture, recordSuffix},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -211,7 +211,7 @@ func (f *fixture) unsetS3Credentials() {
 func TestRemoteSigning_EveryStep(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true}))
+	f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true}))
 	before := tabletest.Rows(t, tabletest.AppendFiles(t, f.create(), 6, 2))
 	f.unsetS3Credentials()
 	f.writeConfig(string(f.mode), "defaults: {expire: {enabled: true, older_than: 0s}, orphans: {enabled: true}}")

@@ -11,7 +11,7 @@
 name: compactor-smoke
 
 x-lakekeeper: &lakekeeper
-  image: quay.io/lakekeeper/catalog:${LAKEKEEPER_VERSION:-v0.13.3}
+  image: quay.io/lakekeeper/catalog:${LAKEKEEPER_VERSION:-v0.15.3}
   environment: &lakekeeper-environment
     LAKEKEEPER__BASE_URI: http://catalog:8181
     LAKEKEEPER__PG_ENCRYPTION_KEY: for-a-laptop-only

@@ -137,7 +137,7 @@ func (e *SignError) Temporary() bool {
 var ErrListNotSigned = errors.New("the catalog does not sign list requests")
 
 // ListNotSignedAdvice is the remedy for ErrListNotSigned.
-const ListNotSignedAdvice = "remote signing does not cover listing in some catalogs, such as Lakekeeper 0.13.3: " +
+const ListNotSignedAdvice = "remote signing does not cover listing in some catalogs, such as older releases of Lakekeeper: " +
 	"set credentials in storage.s3, or have the catalog vend credentials"
 
 // ErrListUnsupported means that the object store implements no list requests, like Amazon S3 Tables.

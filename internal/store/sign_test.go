@@ -20,7 +20,7 @@ import (
 func TestRemoteSigning_Conforms(t *testing.T) {
 	testenv.Integration(t)
 	runConformance(t, func(t *testing.T) fixture {
-		lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true, SignLists: true})
+		lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: true})
 		c, err := registry.Open(t.Context(), catalog.Options{
 			Catalog: catalog.Settings{Type: "rest", URI: lake.CatalogURI, Warehouse: lake.Warehouse},
 			Storage: store.Options{PartSize: 5 * mib, SmallObject: mib},

@@ -76,10 +76,10 @@ func localSettings(t *testing.T) settings {
 }
 
 // With soft deletion, Lakekeeper forbids clients to delete files. Without STS, it signs their
-// requests.
+// requests, of which an old release leaves out listings.
 func TestSmoke_Lakekeeper(t *testing.T) {
 	testenv.Integration(t)
-	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{SoftDelete: true, RemoteSigning: true})
+	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{SoftDelete: true, RemoteSigning: true, IsOld: true})
 	runSmoke(t, settings{CatalogURI: lake.CatalogURI, Warehouse: lake.Warehouse})
 }
 

@@ -26,12 +26,16 @@ type LakekeeperOptions struct {
 	// RemoteSigning makes the catalog sign requests instead of vending credentials, as it does for an
 	// object store without STS.
 	RemoteSigning bool
-	// SignLists also signs ListObjectsV2 requests, as Lakekeeper's main branch does. Release 0.13.3 rejects them.
-	SignLists bool
+	// IsOld adds two faults of release 0.13.3: it signs no list requests, and it loses statistics that replace others.
+	IsOld bool
+	// ProtectTables protects every table, so that it can be neither dropped nor overwritten.
+	ProtectTables bool
 	// CredentialTTL is the advertised lifetime of vended credentials. The default is one hour.
 	CredentialTTL time.Duration
 	// BaseURI is the catalog's advertised URI. By default it is derived from the request.
 	BaseURI string
+	// Backend stores the tables. The default is the shared lake.
+	Backend *Lake
 }
 
 const (
@@ -43,7 +47,7 @@ const (
 	delegationHeader    = "X-Iceberg-Access-Delegation"
 )
 
-// NewLakekeeper starts a test double of Lakekeeper 0.13.3 in front of the reference catalog, which
+// NewLakekeeper starts a test double of Lakekeeper 0.15.3 in front of the reference catalog, which
 // applies the commits. The double reproduces the ways in which Lakekeeper differs from other
 // catalogs, such as strict request validation and case-insensitive names. Unlike Lakekeeper, it
 // also issues OAuth2 tokens.
@@ -51,7 +55,11 @@ func NewLakekeeper(tb testing.TB, o LakekeeperOptions) *Lake {
 	tb.Helper()
 	o.CredentialTTL = cmp.Or(o.CredentialTTL, time.Hour)
 
-	k := &lakekeeper{opts: o, lake: SharedLake(tb), locations: map[string]string{}, spellings: map[string]string{}}
+	if o.Backend == nil {
+		o.Backend = SharedLake(tb)
+	}
+
+	k := &lakekeeper{opts: o, lake: o.Backend, locations: map[string]string{}, spellings: map[string]string{}, softDeleted: map[string]bool{}}
 	server := httptest.NewServer(k)
 	tb.Cleanup(server.Close)
 
@@ -64,9 +72,10 @@ type lakekeeper struct {
 	opts LakekeeperOptions
 	lake *Lake // the backend
 
-	mu        sync.Mutex
-	locations map[string]string // table UUID to location, for signing
-	spellings map[string]string // lowercase name to its spelling at creation
+	mu          sync.Mutex
+	locations   map[string]string // table UUID to location, for signing
+	spellings   map[string]string // lowercase name to its spelling at creation
+	softDeleted map[string]bool   // by table UUID
 }
 
 // apiError is an error response. It is sent as plain text if the request could not be parsed, and
@@ -172,6 +181,8 @@ func (l *lakekeeper) route(r *http.Request, parts []string, body []byte) (int, a
 		return l.handleNamespace(r, splitNamespace(parts[2]))
 	case len(parts) == 3 && parts[2] == "rename":
 		return l.handleRename(r, body)
+	case len(parts) == 4 && parts[3] == "register":
+		return l.handleRegister(r, splitNamespace(parts[2]), body)
 	case len(parts) == 4:
 		return l.handleTables(r, splitNamespace(parts[2]), body)
 	case len(parts) >= 5:
@@ -203,7 +214,7 @@ func (l *lakekeeper) handleConfig(r *http.Request) (int, any, *apiError) {
 
 	endpoints := []string{"POST /v1/{prefix}/tables/rename"}
 	for path, methods := range map[string]string{
-		"": "GET POST", "/{namespace}": "GET HEAD DELETE", "/{namespace}/tables": "GET POST",
+		"": "GET POST", "/{namespace}": "GET HEAD DELETE", "/{namespace}/tables": "GET POST", "/{namespace}/register": "POST",
 		"/{namespace}/tables/{table}": "GET HEAD POST DELETE", "/{namespace}/tables/{table}/credentials": "GET",
 	} {
 		for method := range strings.FieldsSeq(methods) {
@@ -362,8 +373,8 @@ func (l *lakekeeper) handleTable(r *http.Request, namespace, rest []string, body
 		return status, response, apiErr
 	case r.Method == http.MethodGet:
 		return l.forwardLoad(r, path+"?"+r.URL.RawQuery, nil)
-	case r.Method == http.MethodDelete && !l.opts.SoftDelete:
-		path += "?" + r.URL.RawQuery // With soft deletion, the purge flag is not forwarded.
+	case r.Method == http.MethodDelete:
+		return l.handleDrop(r, path)
 	case r.Method == http.MethodPost:
 		var request document
 		var ident identifier

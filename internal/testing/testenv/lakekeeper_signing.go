@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -52,12 +53,12 @@ func (l *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte
 		return 0, nil, &apiError{http.StatusBadRequest, "RegionMismatch", "Region does not match storage profile"}
 	case err != nil:
 		return 0, nil, &apiError{http.StatusBadRequest, "InvalidUri", err.Error()}
-	case !l.opts.SignLists && isListRequest(request.Method, target):
+	case l.opts.IsOld && isListRequest(request.Method, target):
 		return 0, nil, &apiError{http.StatusBadRequest, "UriNotS3", "URI does not match S3 host or path style"}
 	}
 
 	keys, apiErr := requestKeys(request, target)
-	if apiErr != nil {
+	if apiErr = cmp.Or(apiErr, checkSignable(request, target)); apiErr != nil {
 		return 0, nil, apiErr
 	}
 	for _, key := range keys {
@@ -66,6 +67,28 @@ func (l *lakekeeper) handleSign(ctx context.Context, parts []string, body []byte
 		}
 	}
 	return l.signV4(ctx, request, target)
+}
+
+// checkSignable applies the signer's rules for a warehouse without a KMS key and without object tagging.
+func checkSignable(request signRequest, target *url.URL) *apiError {
+	header := http.Header{}
+	for name, values := range request.Headers {
+		header[http.CanonicalHeaderKey(name)] = values
+	}
+	query := target.Query()
+	isRead := request.Method == http.MethodGet || request.Method == http.MethodHead
+
+	switch {
+	case header.Get("X-Amz-Copy-Source") != "":
+		return &apiError{http.StatusForbidden, "CopyNotSignable", "copies are not signed"}
+	case header.Get("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id") != "":
+		return &apiError{http.StatusForbidden, "EncryptionNotSignable", "the warehouse has no KMS key"}
+	case header.Get("X-Amz-Tagging") != "" || query.Has("tagging"):
+		return &apiError{http.StatusForbidden, "ObjectTaggingNotSignable", "the warehouse does not allow object tagging"}
+	case query.Has("versionId") && !isRead:
+		return &apiError{http.StatusForbidden, "VersionChangeNotSignable", "changes of a version are not signed"}
+	}
+	return nil
 }
 
 // isListRequest reports whether a path-style request reads a bucket rather than an object.

@@ -5,12 +5,16 @@ import (
 	"slices"
 )
 
-// commit forwards a commit to the reference catalog, without the updates that Lakekeeper 0.13.3 loses.
+// commit forwards a commit to the reference catalog, without the updates that an old Lakekeeper loses.
 //
-// Lakekeeper decides which statistics to store by comparing snapshot IDs before and after a commit.
+// Release 0.13.3 decides which statistics to store by comparing snapshot IDs before and after a commit.
 // A snapshot that has statistics on both sides keeps the old file. The commit response shows the new
 // file nevertheless; only the next load reveals the loss.
 func (l *lakekeeper) commit(r *http.Request, path string, request document) (int, any, *apiError) {
+	if !l.opts.IsOld {
+		return l.forward(r, path, encodeJSON(request))
+	}
+
 	lost := map[string][]document{}
 	for _, field := range []string{"statistics", "partition-statistics"} {
 		lost[field] = l.dropReplacements(r, path, request, field)
