@@ -30,6 +30,8 @@ type Settings struct {
 	SigningName     string // REST: service to sign for; empty: "execute-api"
 	SigningRegion   string // REST and Glue: region to sign for; empty: the AWS configuration's
 	CACert          string // REST: PEM file with certificates to trust in addition to the system's
+	ClientCert      string // REST: PEM file with the certificate that this client presents, and with its key unless ClientKey is set
+	ClientKey       string // REST: PEM file with the private key of ClientCert
 	MustExist       bool   // SQL: never create a SQLite database or accept a new catalog name
 	// Timeout bounds each request that has no earlier deadline; 0 means DefaultTimeout.
 	Timeout time.Duration

@@ -72,6 +72,8 @@ type Catalog struct {
 	SigningRegion   string
 	Timeout         Duration // Per request.
 	CACert          string   // Path of a PEM file.
+	ClientCert      string   // Path of a PEM file.
+	ClientKey       string   // Path of a PEM file.
 }
 
 // Storage configures at most one object store. If none is set, credentials are vended by the catalog

@@ -164,6 +164,7 @@ func TestPyIceberg_TranslatesAndRedacts(t *testing.T) {
 		"uri: 'postgresql://u:1?hunter2=@h/d'":                                  {keyCatalogType: sql.Name},
 		"type: GLUE, glue.id: 012345678901, client.region: r":                   {"catalog.properties": "client.region=r, glue.id=012345678901, glue.region=r"},
 		rest + "credential: 'i:hunter2', token: hunter2, ssl: {cabundle: ca}":   {"catalog.credential": redacted, "catalog.ca_cert": "ca"},
+		rest + "ssl: {client: {cert: c.pem, key: k.pem}}":                       {"catalog.client_cert": "c.pem", "catalog.client_key": "k.pem"},
 		rest + "auth: {type: basic, basic: {username: u, password: hunter2}}":   {"catalog.properties": "header.authorization=" + redacted},
 		rest + "auth: {type: google, google: {scopes: [a, b]}}":                 {"catalog.properties": "gcp.auth.scopes=a,b, rest.auth.type=google"},
 		rest + "rest.sigv4-enabled: Yes, rest.signing-region: r":                {"catalog.sigv4": "true", "catalog.signing_region": "r"},

@@ -101,6 +101,8 @@ func catalogKeys() []*key {
 			def: "60s", low: "1s", high: "10m"},
 		{name: "catalog.ca_cert", doc: "PEM file with the certificate authority of the catalog and its token server. AWS_CA_BUNDLE applies only to Glue and with sigv4.",
 			defDoc: "system certificates", standardEnv: []string{"AWS_CA_BUNDLE"}, useStandardEnv: hasAWSCatalog},
+		{name: "catalog.client_cert", doc: "PEM file with the client certificate for a REST catalog and its token server (mutual TLS)."},
+		{name: "catalog.client_key", doc: "PEM file with the unencrypted private key of catalog.client_cert.", defDoc: "the file of catalog.client_cert"},
 	}
 }
 

@@ -99,6 +99,10 @@ func (m *merger) adoptPyAuth(c *pyCatalog) {
 	}
 
 	m.inherit("catalog.ca_cert", c.take("ssl.cabundle"))
+	if cert := c.take("ssl.client.cert"); cert.raw != "" && !m.isSet("catalog.client_cert") { // The key belongs to this certificate.
+		m.inherit("catalog.client_cert", cert)
+		m.inherit("catalog.client_key", c.take("ssl.client.key"))
+	}
 	m.inherit("catalog.scope", scope)
 	if credential.raw != "" || m.isSet("catalog.credential") {
 		m.inherit("catalog.oauth2_server_uri", server)
@@ -138,7 +142,7 @@ func (c *pyCatalog) flattenLegacyOAuth2() {
 	}
 }
 
-// isSet reports whether compactor's own settings supply the named secret.
+// isSet reports whether compactor's own settings supply the named key, or the file of that secret.
 func (m *merger) isSet(name string) bool {
 	return m.requested(name).raw != "" || m.requested(name+fileSuffix).raw != "" || m.file.settings[name+fileSuffix].raw != ""
 }
@@ -245,8 +249,6 @@ func unsupportedPyProperty(name string, value setting) string {
 		return "compactor uses the S3 profile for the catalog too"
 	case "adls.client-secret", "adls.token", "adls.credential":
 		return "set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"
-	case "ssl.client.cert":
-		return "connect through a proxy that presents the client certificate"
 	}
 
 	if strings.HasPrefix(name, "auth.") {

@@ -115,6 +115,8 @@ func (c *Config) checkCatalog(v *Violations) {
 	}
 
 	c.rejectIf(v, cat.Properties["rest.tls.skip-verify"] == "true", "catalog.properties", "rest.tls.skip-verify is not supported: set catalog.ca_cert to the server's CA certificate")
+	c.rejectIf(v, cat.ClientKey != "" && cat.ClientCert == "", "catalog.client_key", "requires catalog.client_cert")
+	c.rejectIf(v, cat.ClientCert != "" && cat.Type != rest.Name, "catalog.client_cert", "requires catalog.type rest; a "+cat.Type+" catalog does not use it")
 
 	hasAuth := cat.Credential != "" || cat.Token != ""
 	c.rejectIf(v, cat.Credential != "" && cat.Token != "", "catalog.token", "cannot be combined with catalog.credential")

@@ -35,6 +35,8 @@ type CatalogConfig struct {
 	SigningName     string // SigV4 service name; empty means "execute-api"
 	SigningRegion   string // SigV4 or Glue region; empty means the region in the AWS configuration
 	CACert          string // PEM file with certificates to trust in addition to the system's
+	ClientCert      string // PEM file with the certificate for mutual TLS, and with its key unless ClientKey is set
+	ClientKey       string // PEM file with the private key of ClientCert
 
 	// Timeout limits each catalog request. Zero means one minute.
 	Timeout time.Duration
@@ -58,7 +60,7 @@ func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 		Type: cmp.Or(cfg.Type, registry.InferType(cfg.URI)), Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
 		Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
 		SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
-		Timeout: cfg.Timeout, Properties: cfg.Properties,
+		ClientCert: cfg.ClientCert, ClientKey: cfg.ClientKey, Timeout: cfg.Timeout, Properties: cfg.Properties,
 	}))
 	if err != nil {
 		return nil, redact.Error(err)

@@ -45,6 +45,9 @@ type Prepare func(req *http.Request) (*http.Request, error)
 // New returns a client for a catalog. prepare sees every request, and may be nil.
 func New(s catalog.Settings, prepare Prepare) (*Client, error) {
 	pooled, err := transport.New(s.CACert)
+	if err == nil {
+		err = presentClientCert(pooled.TLSClientConfig, s)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +153,7 @@ func (c *Client) send(rt *http.Transport, req *http.Request) (*http.Response, er
 // likely mistyped than restarting, unless it accepts connections and closes them, as a proxy without a server does.
 func (c *Client) isOutage(req *http.Request, err error) bool {
 	_, hasResponded := c.reached.Load(req.URL.Host)
-	return (hasResponded || errors.Is(err, io.EOF)) && !store.IsCertificateError(err)
+	return (hasResponded || errors.Is(err, io.EOF)) && !store.IsCertificateError(err) && !RejectsClientCert(err)
 }
 
 func isInterrupted(err error) bool {

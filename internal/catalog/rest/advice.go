@@ -10,6 +10,7 @@ import (
 	icerest "github.com/apache/iceberg-go/catalog/rest"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/httpapi"
 	"compactor/internal/redact"
 	"compactor/internal/store"
 )
@@ -18,6 +19,8 @@ func (b *backend) Advise(err error) error {
 	switch {
 	case errors.Is(err, errDowngrade):
 		return catalog.WithAdvice(err, downgradeAdvice)
+	case httpapi.RejectsClientCert(err):
+		return catalog.WithAdvice(err, httpapi.ClientCertAdvice)
 	case errors.Is(err, errGoogleToken), errors.Is(err, icerest.ErrUnauthorized) && usesGoogleAuth(b.settings):
 		return catalog.WithAdvice(err, googleCredentialsAdvice)
 	case store.CannotConnect(err):

@@ -153,7 +153,8 @@ func (s *Session) CatalogOptions() catalog.Options {
 		CredentialFile: s.Config.SecretFile("catalog.credential"), TokenFile: s.Config.SecretFile("catalog.token"),
 		OAuth2ServerURI: string(c.OAuth2ServerURI), Scope: c.Scope,
 		SigV4: c.SigV4, SigningName: c.SigningName, SigningRegion: c.SigningRegion,
-		CACert: c.CACert, Timeout: time.Duration(c.Timeout), Properties: c.Properties.Reveal(),
+		CACert: c.CACert, ClientCert: c.ClientCert, ClientKey: c.ClientKey,
+		Timeout: time.Duration(c.Timeout), Properties: c.Properties.Reveal(),
 	})
 	o.Log = s.Log
 	o.Storage = s.storeOptions(o.Storage)
