@@ -105,6 +105,8 @@ func (b *backend) tableStorageConfig(ident table.Identifier, tbl *table.Table, b
 		echoed := set && ownerValue == value
 		if !echoed || safeWhenEchoed(name, value, vended) {
 			shared[name] = value
+		} else {
+			store.NoteIgnored(shared, name, value)
 		}
 	}
 

@@ -2,8 +2,11 @@ package rest_test
 
 import (
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -167,5 +170,56 @@ func TestStorageConfig_TablePropertyCanOnlyDisableDeletes(t *testing.T) {
 		require.NoError(t, setOwnerProperties(t, c, ident, iceberg.Properties{"s3.delete-enabled": owner}))
 
 		require.True(t, tableFileIO(t, catalogtest.Load(t, c, ident)).DeletesDisabled(), "table property is %s", owner)
+	}
+}
+
+func TestStorageConfig_IgnoredEndpointIsNotAmazons(t *testing.T) {
+	lake := testenv.NewLakekeeper(t, testenv.LakekeeperOptions{})
+	const ignored, amazon, reachesStore = "endpoint is not trusted", "Bad Gateway", ""
+	for name, test := range map[string]struct {
+		echo              string
+		option, prop, env string
+		want              string
+	}{
+		"no other endpoint":     {echo: lake.S3Endpoint, want: ignored},
+		"a name like Amazon's":  {echo: "https://s3.amazonaws.com.example", want: ignored},
+		"Amazon's endpoint":     {echo: "https://s3.eu-west-1.amazonaws.com", want: amazon},
+		"the operator's option": {echo: lake.S3Endpoint, option: lake.S3Endpoint, want: reachesStore},
+		"a catalog property":    {echo: lake.S3Endpoint, prop: lake.S3Endpoint, want: reachesStore},
+		"the environment":       {echo: lake.S3Endpoint, env: lake.S3Endpoint, want: reachesStore},
+	} {
+		t.Run(name, func(t *testing.T) {
+			writer := catalogtest.Open(t, catalogtest.LakeOptions(lake, lake.CatalogURI))
+			ident := catalogtest.CreateTable(t, writer, lake.Namespace, name)
+			require.NoError(t, setOwnerProperties(t, writer, ident, iceberg.Properties{"s3.endpoint": test.echo}))
+			catalogProxy := testenv.NewProxy(t, lake.CatalogURI)
+			vendProperties(catalogProxy, func() map[string]any { return map[string]any{"s3.endpoint": test.echo} }, false)
+
+			// Requests for Amazon end at this proxy.
+			var proxied atomic.Int64
+			gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				proxied.Add(1)
+				w.WriteHeader(http.StatusBadGateway)
+			}))
+			defer gateway.Close()
+
+			t.Setenv("AWS_ENDPOINT_URL_S3", test.env)
+			o := catalogtest.LakeOptions(lake, catalogProxy.URL)
+			o.Storage.S3.Endpoint, o.Storage.S3.MaxAttempts = test.option, 1
+			o.Catalog.Properties = map[string]string{"s3.endpoint": test.prop}
+			if test.want != reachesStore {
+				o.Catalog.Properties["s3.proxy-uri"] = gateway.URL
+			}
+			tbl := catalogtest.Load(t, catalogtest.Open(t, o), ident)
+
+			_, err := tableFileIO(t, tbl).ReadFile(tbl.MetadataLocation())
+			require.Equal(t, test.want == amazon, proxied.Load() > 0)
+			if test.want == reachesStore {
+				require.NoError(t, err)
+				return
+			}
+			require.ErrorContains(t, err, test.want)
+			require.False(t, test.want == ignored && store.IsStoreWideError(err), "other tables are not affected")
+		})
 	}
 }

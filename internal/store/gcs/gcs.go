@@ -26,6 +26,11 @@ const (
 
 // New returns the backend for a table's FileIO properties. If vended is nil, a token in props is never renewed.
 func New(ctx context.Context, c *s3.Connector, props map[string]string, vended *s3.VendedCredentials) (*s3.Backend, error) {
+	endpoint := cmp.Or(c.Options.GCS.Endpoint, props[store.PropGoogleHost], props[store.PropGoogleEndpoint])
+	if err := store.CheckDefaultEndpoint(props, store.PropGoogleHost, store.PropGoogleEndpoint); err != nil && endpoint == "" {
+		return nil, err
+	}
+
 	client := c.Pool.HTTP(nil)
 	client.Transport = headerTransport{client.Transport}
 
@@ -46,7 +51,7 @@ func New(ctx context.Context, c *s3.Connector, props map[string]string, vended *
 		client.Transport = &oauth2.Transport{Source: source, Base: client.Transport}
 	}
 
-	b, err := c.Unsigned(ctx, cmp.Or(o.Endpoint, props["gcs.service.host"], props["gcs.endpoint"], defaultEndpoint), client, vended)
+	b, err := c.Unsigned(ctx, cmp.Or(endpoint, defaultEndpoint), client, vended)
 	if err == nil {
 		b.DisableRangeCopies(errors.New("Google Cloud Storage only copies whole objects")) //nolint:staticcheck // The message begins with a proper noun.
 	}

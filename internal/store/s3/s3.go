@@ -92,6 +92,9 @@ func (c *Connector) Backend(ctx context.Context, props map[string]string, vended
 	if err != nil {
 		return nil, err
 	}
+	if o.forbidsAmazon && customEndpointOf(cfg, o) == "" {
+		return nil, store.CheckDefaultEndpoint(props, store.PropEndpoint)
+	}
 	b, err := c.newBackend(cfg, o, c.Pool.HTTP(proxy), vended)
 	if err != nil {
 		return nil, err
@@ -172,10 +175,15 @@ func (r instanceRole) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return found, err //nolint:wrapcheck // A wrapper passes errors through.
 }
 
+// customEndpointOf returns the endpoint that replaces Amazon's, or "".
+func customEndpointOf(cfg aws.Config, o settings) string {
+	// Unlike cfg, an S3 client also knows AWS_ENDPOINT_URL_S3 and the profile's services section.
+	return cmp.Or(o.Endpoint, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
+}
+
 // newBackend creates an S3 client. If vended is not nil, it replaces the credentials in cfg, unless they are anonymous.
 func (c *Connector) newBackend(cfg aws.Config, o settings, httpClient *http.Client, vended *VendedCredentials) (*Backend, error) {
-	// Unlike cfg, an S3 client also knows AWS_ENDPOINT_URL_S3 and the profile's services section.
-	endpoint := cmp.Or(o.Endpoint, aws.ToString(s3.NewFromConfig(cfg).Options().BaseEndpoint))
+	endpoint := customEndpointOf(cfg, o)
 	customEndpoint := endpoint != ""
 	if cfg.Region == "" && !customEndpoint && o.signer != "" { // A catalog signs only for its bucket's region.
 		return nil, errors.New("no S3 region is set: set storage.s3.region or AWS_REGION")

@@ -18,7 +18,6 @@ import (
 
 // Supported FileIO properties. Other Iceberg clients use the same names.
 const (
-	propEndpoint      = "s3.endpoint"
 	propRegion        = "s3.region"
 	propPathStyle     = "s3.path-style-access"
 	propVirtualStyle  = "s3.force-virtual-addressing"
@@ -42,6 +41,7 @@ type settings struct {
 	role                  role
 	accelerate, dualStack bool
 	proxyURI              string
+	forbidsAmazon         bool // see store.CheckDefaultEndpoint
 
 	// These apply to new objects. If they are empty, the bucket's defaults apply.
 	hasEncryption bool // s3.sse.type is set, even to none, so new objects inherit no encryption
@@ -63,7 +63,8 @@ func newSettings(options store.S3Options, props map[string]string) (settings, er
 	if o.AccessKeyID == "" {
 		o.signer = signerEndpoint(props)
 	}
-	o.Endpoint = cmp.Or(o.Endpoint, props[propEndpoint])
+	o.Endpoint = cmp.Or(o.Endpoint, props[store.PropEndpoint])
+	o.forbidsAmazon = store.CheckDefaultEndpoint(props, store.PropEndpoint) != nil
 	o.Region = cmp.Or(o.Region, props[propRegion], props[store.PropClientRegion])
 
 	// Vended credentials already belong to a role, and are not allowed to assume another.

@@ -108,4 +108,12 @@ var catalogGuards = []guard{
 		test:        "TestOutage_OnlyUnsentCommitMayBeRetried",
 		pkg:         "internal/catalog/rest",
 	},
+	{
+		name:        "an ignored endpoint does not become Amazon's",
+		file:        "internal/store/s3/s3.go",
+		snippet:     `if o.forbidsAmazon && `,
+		replacement: `if false && `,
+		test:        "TestStorageConfig_IgnoredEndpointIsNotAmazons",
+		pkg:         "internal/catalog/rest",
+	},
 }
