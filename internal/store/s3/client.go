@@ -29,6 +29,8 @@ type client struct {
 	server   *transport.Server
 	endpoint string // empty for AWS
 	needsMD5 bool   // the settings rule out CRC32
+
+	defaultEncryption sync.Map // store.Encryption by bucket, once a signer has refused a key; see sendWithKey
 }
 
 func (c *client) Stat(ctx context.Context, loc remote.Location) (store.Object, error) {
@@ -68,14 +70,29 @@ func (c *client) Get(ctx context.Context, from remote.Range) (remote.Response, e
 
 func (c *client) Put(ctx context.Context, loc remote.Location, body []byte) error {
 	contentMD5, crc := checksumHeaders(body, c.usesCRC32(loc.Bucket, false))
-	method, key := c.encryptionFor(loc)
-	return c.sendWithClass(ctx, func(class types.StorageClass) error {
-		return c.sendWithTags(ctx, func(tagging *string) error {
-			_, err := c.api.PutObject(ctx, &s3.PutObjectInput{
-				Bucket: &loc.Bucket, Key: &loc.Key, Body: bytes.NewReader(body), ContentMD5: contentMD5, ChecksumCRC32: crc,
-				ServerSideEncryption: method, SSEKMSKeyId: key, StorageClass: class, ACL: c.settings.acl, Tagging: tagging,
+	return c.create(ctx, loc, func(h objectHeaders) error {
+		_, err := c.api.PutObject(ctx, &s3.PutObjectInput{
+			Bucket: &loc.Bucket, Key: &loc.Key, Body: bytes.NewReader(body), ContentMD5: contentMD5, ChecksumCRC32: crc,
+			ServerSideEncryption: h.encryption, SSEKMSKeyId: h.key, StorageClass: h.class, ACL: c.settings.acl, Tagging: h.tagging,
+		})
+		return err
+	})
+}
+
+// objectHeaders are the headers of a new object that depend on its source, and on what the object store accepts.
+type objectHeaders struct {
+	encryption   types.ServerSideEncryption
+	key, tagging *string
+	class        types.StorageClass
+}
+
+// create calls send, which starts to write the object at loc, and calls it again if other headers may succeed.
+func (c *client) create(ctx context.Context, loc remote.Location, send func(objectHeaders) error) error {
+	return c.sendWithKey(ctx, loc, func(method types.ServerSideEncryption, key *string) error {
+		return c.sendWithClass(ctx, func(class types.StorageClass) error {
+			return c.sendWithTags(ctx, func(tagging *string) error {
+				return send(objectHeaders{encryption: method, key: key, tagging: tagging, class: class})
 			})
-			return err
 		})
 	})
 }
@@ -157,21 +174,19 @@ func (c *client) serverIs(products ...string) bool {
 func (c *client) StartUpload(ctx context.Context, loc remote.Location, withCopies bool) (remote.Upload, error) {
 	u := &upload{api: c.api, loc: loc, useCRC32: c.usesCRC32(loc.Bucket, withCopies)}
 	in := &s3.CreateMultipartUploadInput{Bucket: &loc.Bucket, Key: &loc.Key, ACL: c.settings.acl}
-	in.ServerSideEncryption, in.SSEKMSKeyId = c.encryptionFor(loc)
 	if u.useCRC32 {
 		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32
 	}
 
-	err := c.sendWithClass(ctx, func(class types.StorageClass) error {
-		return c.sendWithTags(ctx, func(tagging *string) error {
-			in.StorageClass = class
-			in.Tagging = tagging
-			out, err := c.api.CreateMultipartUpload(ctx, in)
-			if err == nil {
-				u.id = out.UploadId
-			}
-			return err
-		})
+	err := c.create(ctx, loc, func(h objectHeaders) error {
+		in.ServerSideEncryption, in.SSEKMSKeyId = h.encryption, h.key
+		in.StorageClass = h.class
+		in.Tagging = h.tagging
+		out, err := c.api.CreateMultipartUpload(ctx, in)
+		if err == nil {
+			u.id = out.UploadId
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err

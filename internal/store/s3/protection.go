@@ -2,8 +2,10 @@ package s3
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/url"
+	"path"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -42,6 +44,59 @@ func (c *client) encryptionFor(loc remote.Location) (method types.ServerSideEncr
 		return c.settings.sse, optional(c.settings.sseKey)
 	}
 	return types.ServerSideEncryption(loc.Encryption.Method), optional(loc.Encryption.Key)
+}
+
+// encryptionProbeName is the name of the empty object that shows a bucket's default encryption. It ends like a table's
+// file, so that orphan removal takes a leftover.
+const encryptionProbeName = "compactor-encryption-probe.avro"
+
+// sendWithKey calls send with the encryption headers of a new object at loc.
+//
+// A catalog's signer may refuse to name a key, as Lakekeeper does for any but the warehouse's. If the inherited key is
+// the bucket's default, the object gets that key without the headers, so send is then called without them.
+func (c *client) sendWithKey(ctx context.Context, loc remote.Location, send func(method types.ServerSideEncryption, key *string) error) error {
+	if c.settings.hasEncryption || loc.Encryption == (store.Encryption{}) {
+		return send(c.encryptionFor(loc))
+	}
+	bucketDefault, isKnown := c.defaultEncryption.Load(loc.Bucket)
+	if bucketDefault == loc.Encryption {
+		return send("", nil)
+	}
+
+	refusal := send(c.encryptionFor(loc))
+	if !store.IsUnsigned(refusal) {
+		return refusal
+	}
+	if !isKnown {
+		var err error
+		if bucketDefault, err = c.probeEncryption(ctx, loc); err != nil {
+			return err // The key was not the cause.
+		}
+		c.defaultEncryption.Store(loc.Bucket, bucketDefault)
+	}
+	if bucketDefault == loc.Encryption {
+		return send("", nil)
+	}
+	// The refusal is not wrapped, because it would pass for a failure of the whole store.
+	return fmt.Errorf("%w: it is not the bucket's default, and %s", store.ErrKeyDenied, refusal.Error())
+}
+
+// probeEncryption returns the encryption that an object next to loc gets by default. A signer signs no request for the
+// bucket's settings.
+func (c *client) probeEncryption(ctx context.Context, loc remote.Location) (store.Encryption, error) {
+	ctx, cancel := store.CleanupContext(ctx)
+	defer cancel()
+
+	dir, _ := path.Split(loc.Key)
+	loc.Key = dir + encryptionProbeName
+	out, err := c.api.PutObject(ctx, &s3.PutObjectInput{
+		Bucket: &loc.Bucket, Key: &loc.Key, ACL: c.settings.acl, Tagging: optional(c.settings.tags), StorageClass: c.settings.storageClass,
+	})
+	if err != nil {
+		return store.Encryption{}, err //nolint:wrapcheck // The SDK names the operation, and package remote translates the error.
+	}
+	_ = c.Delete(ctx, loc) // Otherwise the object is an orphan.
+	return store.Encryption{Method: string(out.ServerSideEncryption), Key: aws.ToString(out.SSEKMSKeyId)}, nil
 }
 
 // Tags implements store.Versions.

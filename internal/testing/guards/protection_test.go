@@ -69,4 +69,18 @@ var protectionGuards = []guard{
 		replacement: `!strings.HasPrefix(path.Base(dir), "")`,
 		test:        "TestDeleteProbeVersions_RejectsOtherDirectories",
 	},
+	{
+		name: "a refused key is omitted only if it is the bucket's default",
+		file: "internal/store/s3/protection.go",
+		snippet: `	if bucketDefault == loc.Encryption {
+		return send("", nil)
+	}
+	// The refusal`,
+		replacement: `	if true {
+		return send("", nil)
+	}
+	// The refusal`,
+		test: "TestRemoteSigning_OtherKeyIsNeverDropped",
+		pkg:  "cmd/compactor",
+	},
 }
