@@ -182,13 +182,14 @@ func (e execution) steps(t *testing.T) []stepDoc {
 
 // stepDoc holds the fields of a step's JSON report that tests check.
 type stepDoc struct {
-	Step           string   `json:"step"`
-	Status         string   `json:"status"`
-	Reason         string   `json:"reason"`
-	SnapshotBefore *int64   `json:"snapshot_before"`
-	SnapshotAfter  *int64   `json:"snapshot_after"`
-	GroupsLeft     int      `json:"groups_left"`
-	Kept           []string `json:"kept_files"`
+	Repair         *result.Repair `json:"repair"`
+	Step           string         `json:"step"`
+	Status         string         `json:"status"`
+	Reason         string         `json:"reason"`
+	SnapshotBefore *int64         `json:"snapshot_before"`
+	SnapshotAfter  *int64         `json:"snapshot_after"`
+	GroupsLeft     int            `json:"groups_left"`
+	Kept           []string       `json:"kept_files"`
 	Rewritten      struct {
 		FilesIn  int   `json:"files_in"`
 		FilesOut int   `json:"files_out"`

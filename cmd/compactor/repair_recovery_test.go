@@ -358,7 +358,7 @@ func TestRepair_RESTCatalog(t *testing.T) {
 	rolledBack := f.runOnTable("repair", "--rollback-to", fmt.Sprint(*history.Head(first)))
 	require.Zero(t, rolledBack.code, rolledBack.stdout)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
-	require.Contains(t, f.runOnTable("repair", "--repoint-to", first.MetadataLocation()).stdout, "of a working table atomically")
+	require.Contains(t, f.runOnTable("repair", "--repoint-to", first.MetadataLocation()).stdout, "use --rollback-to")
 
 	victim := checktest.Open(t, f.load())
 	previous := history.MetadataLog(f.load().Metadata())
@@ -377,6 +377,7 @@ func TestRepair_RESTCatalog(t *testing.T) {
 
 	repointed := f.runOnTable("repair", "--repoint-to", previous[len(previous)-1])
 	require.Zero(t, repointed.code, repointed.stdout)
+	require.Contains(t, repointed.stdout, "may delete its grants")
 	require.Len(t, tabletest.Rows(t, f.load()), len(rows)+1)
 	require.Zero(t, f.runOnTable("run").code)
 }

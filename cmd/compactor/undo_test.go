@@ -17,7 +17,6 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
@@ -220,22 +219,28 @@ func TestUndo_NoAdviceForOrphans(t *testing.T) {
 	require.Empty(t, u.restore().Expirations, "a listing restores nothing")
 }
 
-func TestUndo_RESTCatalog(t *testing.T) {
+// The reference catalog cannot overwrite an entry.
+func TestUndo_CatalogWithoutOverwrite(t *testing.T) {
 	t.Parallel()
 	u := writeHistory(newFixture(t))
 	u.expire("1")
-	report := u.mustRun("restore", "--all-runs")
-	require.Empty(t, commandsOfReport(report), "repair cannot repoint the table")
-	register := regexp.MustCompile(`under the same name: (\S+)`).FindStringSubmatch(report)
-	move := regexp.MustCompile(`out of the table's location: (\S+)`).FindStringSubmatch(report)
+	undo := u.restore("--all-runs").Undo
+	expired := u.load().MetadataLocation()
+
+	refused := u.compactor(append(shellWords(t, undo.Commands[0]), "-o", "json")...)
+	require.Equal(t, 3, refused.code, refused.stdout)
+	require.Contains(t, refused.step(t).Reason, "PyIceberg's drop_table")
+	require.Contains(t, refused.step(t).Reason, "register_table with "+undo.MetadataFile)
+	require.Equal(t, expired, u.load().MetadataLocation())
+	require.Zero(t, u.catalog.Count(isDrop))
 
 	ctx := storetest.Context(t.Context(), u.directCatalog.Store())
 	client := u.directCatalog.Client().(interface {
 		RegisterTable(context.Context, table.Identifier, string) (*table.Table, error)
 	})
 	require.NoError(t, u.directCatalog.Client().DropTable(ctx, u.ident))
-	_, err := client.RegisterTable(ctx, u.ident, register[1])
+	_, err := client.RegisterTable(ctx, u.ident, undo.MetadataFile)
 	require.NoError(t, err)
-	checktest.Open(t, u.load()).Remove(move[1])
+	u.follow(undo.Commands[1:])
 	u.requireUndone()
 }

@@ -11,7 +11,6 @@ import (
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
-	"golang.org/x/sync/semaphore"
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/redact"
@@ -135,12 +134,7 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 	}
 
 	tbl := loaded.table
-	files := &fileIOFactory{
-		catalog: c, ident: ident, sem: semaphore.NewWeighted(1),
-		allowLocal: c.isOnThisMachine(ctx, tbl), ownDirs: c.ownDirs(tbl, loaded.storageConfig),
-	}
-	files.adopt(loaded)
-	return table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), files.fs, c), nil
+	return table.New(ident, tbl.Metadata(), tbl.MetadataLocation(), c.newFileIOFactory(ctx, ident, loaded).fs, c), nil
 }
 
 // LoadHeader returns the UUID, location and properties of a table. It requests neither credentials nor

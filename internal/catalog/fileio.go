@@ -27,9 +27,27 @@ type fileIOFactory struct {
 	vended map[string]*s3.VendedCredentials // by prefix
 }
 
-// fs returns a FileIO bound to ctx. To renew vended credentials, the table is reloaded, and only its new
-// credentials are used.
+func (c *Catalog) newFileIOFactory(ctx context.Context, ident table.Identifier, loaded loadedTable) *fileIOFactory {
+	f := &fileIOFactory{
+		catalog: c, ident: ident, sem: semaphore.NewWeighted(1),
+		allowLocal: c.isOnThisMachine(ctx, loaded.table), ownDirs: c.ownDirs(loaded.table, loaded.storageConfig),
+	}
+	f.adopt(loaded)
+	return f
+}
+
+// fs returns a FileIO bound to ctx, with the table's scope.
 func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
+	files, err := f.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return files.WithScope(append(Locations(ctx), f.ownDirs...)...), nil
+}
+
+// open returns the table's storage, bound to ctx. The caller must set its scope. To renew vended credentials, the table
+// is reloaded, and only its new credentials are used.
+func (f *fileIOFactory) open(ctx context.Context) (*store.FS, error) {
 	if err := f.lock(ctx); err != nil {
 		return nil, err
 	}
@@ -43,7 +61,7 @@ func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	if !f.allowLocal {
 		files = files.WithoutLocalFiles()
 	}
-	return files.WithScope(append(Locations(ctx), f.ownDirs...)...), nil
+	return files, nil
 }
 
 // renew reloads the table and returns the FileIO properties for a prefix.

@@ -2,22 +2,32 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/metadatafile"
-	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/tablename"
 )
 
-// ErrLoadsThroughServer means that a table cannot be repointed, because the commit of a concurrent writer
-// could be overwritten.
-var ErrLoadsThroughServer = fmt.Errorf("a REST catalog cannot replace the metadata location of a working table atomically; if it is backed "+
-	"by a SQL, Glue or Hive catalog, configure that catalog instead; otherwise stop the writers, remove the entry without purging files, "+
-	"and register the metadata file: %w", outcome.ErrSkipped)
+// UnregisterAdvice is the only way to remove a table's entry that a message may suggest. An engine's DROP TABLE can
+// delete every file, even without PURGE: Trino's does, and Lakekeeper purges unless the request says otherwise.
+const UnregisterAdvice = "call PyIceberg's drop_table, which asks the catalog not to purge, and never an engine's DROP TABLE, which can delete the files"
+
+// ErrNotOverwritten means that a REST catalog has refused to replace a table's entry, and has changed nothing.
+var ErrNotOverwritten = errors.New("the catalog did not replace the table's entry")
+
+// RepointCaveat returns what an operator must know before a table of cat is repointed, or "" if there is nothing.
+func RepointCaveat(cat interface{ IsMetastore() bool }) string {
+	if cat.IsMetastore() {
+		return ""
+	}
+	return "a REST catalog registers the table again, for which Lakekeeper deletes the table's grants and governance tags, " +
+		"and other catalogs may delete its grants, so note them first and set them again afterward"
+}
 
 // MovedError returns the conflict of a commit or a Repoint whose entry no longer points to from.
 func MovedError(from string) error {
@@ -42,21 +52,40 @@ func (c *Catalog) Files(ctx context.Context, location string) *store.FS {
 	return c.backend.Files(ctx, location).WithScope()
 }
 
-// LoadVersion returns a table as it would be if its entry pointed to the metadata file at location.
+// LoadVersion returns a table as it would be if its entry pointed to the metadata file at location. If the table loads,
+// the result uses its storage, with any credentials that the catalog vends.
 func (c *Catalog) LoadVersion(ctx context.Context, ident table.Identifier, location string) (*table.Table, error) {
+	open, config, err := c.entryStorage(ctx, ident)
+	var files *store.FS
 	var meta table.Metadata
-	current, err := c.MetadataLocation(ctx, ident)
 	if err == nil {
-		meta, err = metadatafile.Load(c.Files(ctx, current), location)
+		files, err = open(ctx)
+	}
+	if err == nil {
+		meta, err = metadatafile.Load(files, location)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("load a version of table %s: %w", tablename.String(ident), err)
 	}
 
-	ownDirs := c.ownDirs(table.New(ident, meta, location, nil, nil), nil)
+	ownDirs := c.ownDirs(table.New(ident, meta, location, nil, nil), config)
 	return table.New(ident, meta, location, func(ctx context.Context) (icebergio.IO, error) {
-		return c.Files(ctx, current).WithScope(append(Locations(ctx), ownDirs...)...), nil
+		files, err := open(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return files.WithScope(append(Locations(ctx), ownDirs...)...), nil
 	}, c), nil
+}
+
+// entryStorage returns a function that opens the storage of a table, and the configuration of that storage. For a table
+// that does not load, the storage has only the operator's settings, and the configuration is nil.
+func (c *Catalog) entryStorage(ctx context.Context, ident table.Identifier) (func(context.Context) (*store.FS, error), store.Config, error) {
+	if loaded, err := c.loadWithTimeout(ctx, ident); err == nil {
+		return c.newFileIOFactory(ctx, ident, loaded).open, loaded.storageConfig, nil
+	}
+	current, err := c.MetadataLocation(ctx, ident)
+	return func(ctx context.Context) (*store.FS, error) { return c.Files(ctx, current), nil }, nil, err
 }
 
 // CheckRepoint returns the error with which the catalog would reject a Repoint, as far as it can tell. It changes nothing.
@@ -68,8 +97,8 @@ func (c *Catalog) CheckRepoint(ctx context.Context, ident table.Identifier, from
 }
 
 // Repoint points a table's entry at target, a result of LoadVersion, if the entry still points to from.
-// A REST catalog returns ErrLoadsThroughServer unless it fails to load the table. No request is repeated.
-// Classify returns the outcome of the error.
+// A REST catalog compares and replaces in two requests, so it can overwrite a commit that lands between them, or it
+// returns ErrNotOverwritten. No request is repeated. Classify returns the outcome of the error.
 func (c *Catalog) Repoint(ctx context.Context, from string, target *table.Table) error {
 	a := &Attempt{Ident: target.Identifier()}
 	if err := c.backend.Repoint(ctx, a, from, target); err != nil {

@@ -222,8 +222,9 @@ func (r *Report) orRollBack(branch Ref) string {
 
 // repoint tells the operator how to point the catalog at a metadata file.
 func (r *Report) repoint(file string) string {
-	if r.canRepoint {
-		return "run " + r.command("repair") + textfmt.Flag("repoint-to", file)
+	command := "run " + r.command("repair") + textfmt.Flag("repoint-to", file)
+	if r.repointCaveat == "" {
+		return command
 	}
-	return "stop the writers, remove the entry without purging files, and register " + file + " with any Iceberg client"
+	return "stop the writers (" + r.repointCaveat + "), and " + command
 }

@@ -47,12 +47,12 @@ type Options struct {
 	// Search, if not nil, looks for other tables of the catalog that use the same files.
 	Search func(context.Context, *table.Table) (*ownership.Neighbors, error)
 
-	Ref          string  // check only this branch or tag; empty means all
-	AllSnapshots bool    // check every snapshot, not only the heads of refs
-	ReadData     float64 // fraction of the files to read, chosen at random; 1 reads all
-	FindIntact   bool    // search the ancestors of each broken ref for an intact snapshot
-	Memory       int64   // bytes; 0 means 1 GiB
-	CanRepoint   bool    // the catalog can repoint a table that loads, so fixes may recommend it
+	Ref           string  // check only this branch or tag; empty means all
+	AllSnapshots  bool    // check every snapshot, not only the heads of refs
+	ReadData      float64 // fraction of the files to read, chosen at random; 1 reads all
+	FindIntact    bool    // search the ancestors of each broken ref for an intact snapshot
+	Memory        int64   // bytes; 0 means 1 GiB
+	RepointCaveat string  // see catalog.RepointCaveat
 
 	// ForRepair also checks the statistics of all snapshots, because planners fall back to older ones.
 	// It also reads the files of manifests with a wrong row count, because an entry may be at fault.
@@ -158,7 +158,7 @@ func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *co
 		Findings:         findings,
 		NotChecked:       src.coverage.omissions(),
 		BehindGap:        behindGap,
-		canRepoint:       o.CanRepoint,
+		repointCaveat:    o.RepointCaveat,
 		commands:         textfmt.CommandsOf(ctx),
 	}
 	rep.findCopies(ctx, src.files, trash.New(src.files, tbl), o)
@@ -181,7 +181,7 @@ func selectRefs(t *tableInfo, only string) ([]Ref, error) {
 		switch {
 		case only != "" && name != only:
 		case t.snapshots[ref.SnapshotID] == nil:
-			return nil, fmt.Errorf("ref %q points to the unknown snapshot %d; register an earlier metadata file", name, ref.SnapshotID)
+			return nil, fmt.Errorf("ref %q points to the unknown snapshot %d; pass an earlier metadata file to repair --repoint-to", name, ref.SnapshotID)
 		case name == table.MainBranch:
 			selected = slices.Insert(selected, 0, ref)
 		default:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/metadatafile"
@@ -39,6 +40,7 @@ func Unloadable(ctx context.Context, cat Entries, ident table.Identifier, loadEr
 
 // Entries gives access to tables that do not load. catalog.Catalog describes the methods.
 type Entries interface {
+	IsMetastore() bool
 	MetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
 	PreviousMetadataLocation(ctx context.Context, ident table.Identifier) (string, error)
 	Files(ctx context.Context, location string) *store.FS
@@ -54,7 +56,8 @@ func LostMetadata(ctx context.Context, cat Entries, ident table.Identifier, loca
 	}
 
 	dir, _ := path.Split(location)
-	rep := &Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, Findings: []Finding{*lost}, canRepoint: true}
+	rep := &Report{Table: tablename.String(ident), MetadataLocation: location, Status: Broken, Refs: []Ref{}, Findings: []Finding{*lost}}
+	rep.repointCaveat = catalog.RepointCaveat(cat)
 	rep.commands = textfmt.CommandsOf(ctx)
 	rep.findCopies(ctx, files, trash.At(files, strings.TrimSuffix(dir, "/metadata/")), o)
 	f := &rep.Findings[0]

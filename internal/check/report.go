@@ -207,8 +207,8 @@ type Report struct {
 	// Copies tells whether the search for the copies of files was complete.
 	Copies CopySearch `json:"-"`
 
-	canRepoint bool
-	commands   textfmt.Commands
+	repointCaveat string
+	commands      textfmt.Commands
 }
 
 func statusOf(findings []Finding) Status {

@@ -41,8 +41,8 @@ func (c *Committer) LoadBeforeRepoint(ctx context.Context) (*table.Table, error)
 }
 
 // Repoint points the table's catalog entry at the metadata file of target, if the entry still points to the location
-// from. It acquires the claim, and sends one compare-and-swap. It does not load the table, and writes and deletes no
-// file. After a crash, the entry has either the old or the new location.
+// from. It acquires the claim, and sends one request, which is a compare-and-swap except in a REST catalog. It writes
+// and deletes no file. After a crash, the entry has either the old or the new location.
 //
 // The error may wrap ErrClaimHeld, ErrClaimLost, ErrConflict or ErrAmbiguous.
 func (c *Committer) Repoint(ctx context.Context, cat Repointer, from string, target *table.Table) error {
@@ -81,10 +81,10 @@ func (c *Committer) resolveRepoint(ctx context.Context, cat Repointer, target *t
 	defer cancel()
 
 	switch location, err := cat.MetadataLocation(ctx, target.Identifier()); {
-	case catalog.Classify(cause) == catalog.Rejected:
-		return cause
 	case err == nil && location == target.MetadataLocation():
 		return nil
+	case catalog.Classify(cause) == catalog.Rejected:
+		return cause
 	case err == nil && catalog.Classify(cause) == catalog.Conflict:
 		return fmt.Errorf("%w; run compactor check again: %w", cause, outcome.ErrConflict)
 	default:

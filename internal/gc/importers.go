@@ -139,7 +139,7 @@ func (im *importers) readTables(ctx context.Context, idents []table.Identifier) 
 		switch {
 		case isUnreadable && isUser: // The cause is not wrapped, because its class says nothing about this table.
 			blocked = fmt.Errorf("table %s has imported files of this table and is unreadable (%s), so no data file is removed; "+
-				"repair or drop that table: %w", imports.Table, outcome.OneLine(imports.Err), outcome.ErrSkipped)
+				"repair that table, or %s: %w", imports.Table, outcome.OneLine(imports.Err), catalog.UnregisterAdvice, outcome.ErrSkipped)
 		case isUnreadable:
 			unreadable = append(unreadable, imports.Table)
 		}

@@ -117,20 +117,12 @@ func writeUndo(line lineFunc, r *result.Restore) {
 		return
 	}
 
-	const prepare = "to put the snapshots back, stop the table's writers and its maintenance, and change no table property yet"
-	if len(r.Undo.Commands) > 0 {
-		line("undo", prepare+"; then run:")
-	} else {
-		line("undo", prepare)
+	if r.Undo.Warning != "" {
+		line("warning", "%s", r.Undo.Warning)
 	}
+	line("undo", "to put the snapshots back, stop the table's writers and its maintenance, and change no table property yet; then run:")
 	for _, command := range r.Undo.Commands {
 		line(commandLabel, "%s", command)
-	}
-	if len(r.Undo.LaterFiles) > 0 {
-		line("then", "remove the table from the REST catalog without purging, and register this file under the same name: %s", r.Undo.MetadataFile)
-	}
-	for _, file := range r.Undo.LaterFiles {
-		line("then", "move this file out of the table's location: %s", file)
 	}
 	line("then", "correct the retention, or the next run expires the snapshots again")
 }

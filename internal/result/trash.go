@@ -61,11 +61,9 @@ type Expiration struct {
 
 // Undo has the remaining steps that put expired snapshots back in a table.
 type Undo struct {
-	MetadataFile string   `json:"metadata_file"`      // becomes the table's current metadata file
-	Commands     []string `json:"commands,omitempty"` // in order
-	// LaterFiles is set if no command can repoint the catalog. After the commands, the operator has to register
-	// MetadataFile, and to move these metadata files away.
-	LaterFiles []string `json:"later_metadata_files,omitempty"`
+	MetadataFile string   `json:"metadata_file"`     // becomes the table's current metadata file
+	Commands     []string `json:"commands"`          // in order
+	Warning      string   `json:"warning,omitempty"` // what the commands delete in the catalog
 }
 
 // TrashRun counts the files that one run moved to the trash and that can be restored.

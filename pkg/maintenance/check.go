@@ -195,13 +195,13 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 		}
 	}
 	if errors.Is(err, table.ErrInvalidMetadata) {
-		err = fmt.Errorf("%w; restore the metadata file, or register the table again with an earlier one", err)
+		err = fmt.Errorf("%w; restore the metadata file, or pass an earlier one to repair --repoint-to", err)
 	}
 	if err != nil {
 		return check.Unloadable(ctx, r.Catalog, ident, err, o)
 	}
 
-	o.CanRepoint = r.Catalog.IsMetastore()
+	o.RepointCaveat = catalog.RepointCaveat(r.Catalog)
 	rep, err := check.Table(ctx, t.Table, o)
 	if errors.Is(err, check.ErrUnknownRef) {
 		err = outcome.Usagef("--branch %v", err)

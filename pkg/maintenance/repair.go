@@ -82,8 +82,8 @@ type RepairOptions struct {
 	RollbackTo *int64
 	// RepointTo, if not empty, is the location of a metadata file. Repair makes that file the table's current metadata
 	// in the catalog, for example because the current file is lost. Commits that the file lacks are lost too. Storage
-	// must not contain a later metadata file that succeeds it. In a REST catalog, this works only for a table that
-	// fails to load: the table is dropped without purging, and registered again.
+	// must not contain a later metadata file that succeeds it. A REST catalog registers the table again, which is
+	// no compare-and-swap, so stop the writers first. Lakekeeper then deletes the table's grants and governance tags.
 	RepointTo string
 	// DiscardCommits lists metadata files, by location or name, that are in storage although the catalog does not know
 	// them. The caller declares them to be failed commits, and Repair moves them to the trash. Until then, such a file

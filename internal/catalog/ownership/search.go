@@ -51,7 +51,7 @@ type Neighbors struct {
 // SecondNameFix tells the operator what to do about a table that is registered in the catalog under two names. See
 // Neighbors.SecondName.
 const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both, " +
-	"and --exclude the name that writers do not use; otherwise unregister the unused name without purging its files"
+	"and --exclude the name that writers do not use; otherwise remove the unused name: " + catalog.UnregisterAdvice
 
 // Search looks in the catalog for other tables that use tbl's files. scope says how much of the catalog it covers. It
 // returns an error only if ctx ends. Tables that cannot be listed or loaded are reported in Neighbors.Gaps. If the

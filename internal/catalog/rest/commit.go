@@ -48,6 +48,10 @@ func (b *backend) CommitTable(ctx context.Context, a *catalog.Attempt, reqs []ta
 // Classify uses the HTTP status that the transport recorded. iceberg-go's error loses the status
 // when a gateway responds with its own error page.
 func (b *backend) Classify(e *catalog.CommitError) catalog.Outcome {
+	if errors.Is(e.Err, catalog.ErrNotOverwritten) { // A registration has no requirements, so its 409 is no conflict.
+		return catalog.Rejected
+	}
+
 	switch e.Status {
 	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
 		http.StatusNotAcceptable, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:

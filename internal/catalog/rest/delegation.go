@@ -149,7 +149,7 @@ func (p delegationPolicy) apply(req *http.Request) (*http.Request, error) {
 	// The signature covered the original request.
 	credentials, err := p.sigV4.Retrieve(ctx)
 	if err == nil {
-		err = v4.NewSigner().SignHTTP(ctx, credentials, declined, req.Header.Get("X-Amz-Content-Sha256"), scope[2], scope[1], time.Now())
+		err = v4.NewSigner().SignHTTP(ctx, credentials, declined, req.Header.Get(payloadHashHeader), scope[2], scope[1], time.Now())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sign catalog request: %w", err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
+	"compactor/internal/catalog/httpapi"
+	"compactor/internal/outcome"
 	"compactor/internal/store"
 )
 
@@ -50,44 +53,102 @@ func (b *backend) PreviousMetadataLocation(context.Context, table.Identifier) (s
 	return "", nil
 }
 
-// CheckRepoint requires a table that does not load. The protocol has no compare-and-swap for the metadata location,
-// and no writer can commit to such a table.
+// CheckRepoint tests whether the server would register a table that does not load, because Repoint may have to drop
+// that table first. Nothing but the request itself shows whether a server overwrites the entry of a table that loads.
 func (b *backend) CheckRepoint(ctx context.Context, ident table.Identifier, from string) error {
-	switch location, loads, err := b.locate(ctx, ident); {
-	case err != nil:
+	loads, err := b.confirmLocation(ctx, ident, from)
+	if err != nil || loads {
 		return err
-	case location != from:
-		return catalog.MovedError(from)
-	case loads:
-		return catalog.ErrLoadsThroughServer
 	}
+	return b.checkRegistration(ctx, ident, from)
+}
 
-	// The entry already has this name and location, so the request changes nothing. It only shows whether the
-	// server would reject the registration that follows the removal of the entry.
-	_, err := b.client.RegisterTable(withDelegation(ctx, false), ident, from)
-	if err == nil || errors.Is(err, icecat.ErrTableAlreadyExists) {
-		return nil
+// confirmLocation returns a conflict unless the table's entry points to from, and reports whether the table loads.
+func (b *backend) confirmLocation(ctx context.Context, ident table.Identifier, from string) (loads bool, _ error) {
+	location, loads, err := b.locate(ctx, ident)
+	if err == nil && location != from {
+		err = catalog.MovedError(from)
 	}
-	isDenied := errors.Is(err, icerest.ErrForbidden) || errors.Is(err, icerest.ErrUnauthorized)
-	if !isDenied && strings.Contains(err.Error(), from) { // The server got as far as reading the lost file.
+	return loads, err
+}
+
+// checkRegistration returns an error if the server would reject the registration that follows the removal of an entry.
+// The entry already has the name ident and the location from, so the request changes nothing.
+func (b *backend) checkRegistration(ctx context.Context, ident table.Identifier, from string) error {
+	_, err := b.client.RegisterTable(withDelegation(ctx, false), ident, from)
+	if err == nil || errors.Is(err, icecat.ErrTableAlreadyExists) || failedToRead(err, from) {
 		return nil
 	}
 	return fmt.Errorf("the catalog would not register the table again, so its entry was kept: %w", err)
 }
 
-// Repoint removes the entry without purging its files, and registers the table again.
+// failedToRead reports whether a request was permitted, and failed because the server could not read a metadata file.
+func failedToRead(err error, location string) bool {
+	isDenied := errors.Is(err, icerest.ErrForbidden) || errors.Is(err, icerest.ErrUnauthorized)
+	return !isDenied && strings.Contains(err.Error(), location)
+}
+
+// Repoint registers the table with overwrite, right after it has confirmed the entry. If the server cannot overwrite,
+// Repoint drops and registers a table that does not load, to which no writer can commit, and leaves any other table alone.
 func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {
-	err := b.CheckRepoint(ctx, a.Ident, from)
+	loads, err := b.confirmLocation(ctx, a.Ident, from)
+	if err != nil {
+		return err
+	}
+
+	var overwrite catalog.Attempt
+	sendCtx := withOverwrite(httpapi.WithAttempt(withDelegation(ctx, false), &overwrite), icecat.ObjectNameFromIdent(a.Ident))
+	if _, err = b.client.RegisterTable(sendCtx, escapeIdentifier(a.Ident), target.MetadataLocation()); err == nil {
+		return nil
+	}
+
+	// Lakekeeper can overwrite, so it has a reason to refuse, such as a protected table. It must never get the drop
+	// either: with soft deletion, the dropped table keeps its UUID, and the registration fails.
+	status := int(overwrite.Status.Load())
+	cannotOverwrite := !isLakekeeper(b.config) && (lacksOverwrite(status, err) || (!loads && failedToRead(err, from)))
+	if cannotOverwrite && !loads {
+		return b.dropAndRegister(ctx, a, from, target.MetadataLocation())
+	}
+
+	a.Sent.Store(overwrite.Sent.Load())
+	a.Status.Store(int32(status))
+	switch {
+	case cannotOverwrite:
+		return fmt.Errorf("%w, because it cannot register a table with overwrite (%w); if it is backed by a SQL, Glue or Hive catalog, configure that "+
+			"catalog instead; otherwise stop the writers, %s, and then call register_table with %s: %w",
+			catalog.ErrNotOverwritten, err, catalog.UnregisterAdvice, target.MetadataLocation(), outcome.ErrSkipped)
+	case status == http.StatusConflict:
+		return fmt.Errorf("%w (%w); if the table is protected, turn its protection off for the repair, and do not drop it: %w",
+			catalog.ErrNotOverwritten, err, outcome.ErrSkipped)
+	}
+	return err //nolint:wrapcheck // The caller wraps the error.
+}
+
+// lacksOverwrite reports whether the response to a registration shows that the server does not implement overwrite.
+// Older servers ignore the field and report the existing table, and Iceberg Java reports an unsupported operation.
+func lacksOverwrite(status int, err error) bool {
+	switch status {
+	case http.StatusConflict:
+		return strings.Contains(err.Error(), "AlreadyExists")
+	case http.StatusBadRequest, http.StatusNotAcceptable, http.StatusNotImplemented:
+		return strings.Contains(strings.ToLower(err.Error()), "overwrite")
+	}
+	return false
+}
+
+// dropAndRegister removes the entry that points to from without purging its files, and registers the file to instead.
+func (b *backend) dropAndRegister(ctx context.Context, a *catalog.Attempt, from, to string) error {
+	err := b.checkRegistration(ctx, a.Ident, from)
 	if err != nil {
 		return err
 	}
 
 	a.Sent.Store(true)
 	if err = b.client.DropTable(ctx, escapeIdentifier(a.Ident)); err == nil {
-		_, err = b.client.RegisterTable(withDelegation(ctx, false), a.Ident, target.MetadataLocation())
+		_, err = b.client.RegisterTable(withDelegation(ctx, false), a.Ident, to)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; no file was deleted; if the catalog no longer lists the table, register %s with any Iceberg client", err, target.MetadataLocation())
+		return fmt.Errorf("%w; no file was deleted; if the catalog no longer lists the table, register %s with any Iceberg client", err, to)
 	}
 	return nil
 }

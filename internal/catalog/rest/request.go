@@ -2,6 +2,8 @@ package rest
 
 import (
 	"bytes"
+	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -78,35 +80,71 @@ func fixRequest(req *http.Request, ident table.Identifier) (*http.Request, error
 		return req, nil
 	}
 
-	body, err := io.ReadAll(req.Body)
-	if err = errors.Join(err, req.Body.Close()); err != nil {
-		return nil, fmt.Errorf("read request: %w", err)
-	}
-
-	// These patterns cannot match inside a JSON string, where the quotes would be escaped.
-	for _, list := range []string{`"requirements":`, `"updates":`} {
-		body = bytes.Replace(body, []byte(list+"null"), []byte(list+"[]"), 1)
-	}
-	if ident != nil {
-		if body, err = setIdentifier(body, ident); err != nil {
-			return nil, fmt.Errorf("set table name in commit request: %w", err)
+	return req, editBody(req, func(body []byte) ([]byte, error) {
+		// These patterns cannot match inside a JSON string, where the quotes would be escaped.
+		for _, list := range []string{`"requirements":`, `"updates":`} {
+			body = bytes.Replace(body, []byte(list+"null"), []byte(list+"[]"), 1)
 		}
+		if ident == nil {
+			return body, nil
+		}
+		last := len(ident) - 1
+		return setMembers(body, map[string]any{"identifier": map[string]any{"namespace": ident[:last], "name": ident[last]}})
+	})
+}
+
+type overwriteKey struct{}
+
+// withOverwrite returns a context whose registration replaces the existing table called name. iceberg-go has no such option.
+func withOverwrite(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, overwriteKey{}, name)
+}
+
+// addOverwrite returns req, or in the context of withOverwrite a copy that has the field overwrite and the unescaped
+// name. A signature of that copy is invalid until delegationPolicy.apply has signed it again.
+func addOverwrite(req *http.Request) (*http.Request, error) {
+	name, isSet := req.Context().Value(overwriteKey{}).(string)
+	if !isSet || req.Body == nil {
+		return req, nil
+	}
+	req = req.Clone(req.Context())
+	return req, editBody(req, func(body []byte) ([]byte, error) {
+		return setMembers(body, map[string]any{"name": name, "overwrite": true})
+	})
+}
+
+// payloadHashHeader has the SHA-256 hash of the body of a request that is signed with SigV4.
+const payloadHashHeader = "X-Amz-Content-Sha256"
+
+// editBody replaces the body of req with the result of edit.
+func editBody(req *http.Request, edit func([]byte) ([]byte, error)) error {
+	body, err := io.ReadAll(req.Body)
+	if err = errors.Join(err, req.Body.Close()); err == nil {
+		body, err = edit(body)
+	}
+	if err != nil {
+		return fmt.Errorf("edit request: %w", err)
 	}
 
 	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
 	req.Body = io.NopCloser(bytes.NewReader(body))
 	req.ContentLength = int64(len(body))
-	return req, nil
+	if req.Header.Get(payloadHashHeader) != "" {
+		req.Header.Set(payloadHashHeader, fmt.Sprintf("%x", sha256.Sum256(body)))
+	}
+	return nil
 }
 
-func setIdentifier(body []byte, ident table.Identifier) ([]byte, error) {
-	var commit map[string]json.RawMessage
-	if err := json.Unmarshal(body, &commit); err != nil {
-		return nil, err //nolint:wrapcheck // The caller adds context.
+// setMembers adds members to a JSON object, or replaces them.
+//
+//nolint:wrapcheck // The caller adds context.
+func setMembers(object []byte, members map[string]any) ([]byte, error) {
+	var all map[string]json.RawMessage
+	if err := json.Unmarshal(object, &all); err != nil {
+		return nil, err
 	}
-
-	last := len(ident) - 1
-	commit["identifier"], _ = json.Marshal(map[string]any{"namespace": ident[:last], "name": ident[last]}) // Encoding strings cannot fail.
-
-	return json.Marshal(commit) //nolint:wrapcheck // The caller adds context.
+	for name, value := range members {
+		all[name], _ = json.Marshal(value) // Encoding strings and booleans cannot fail.
+	}
+	return json.Marshal(all)
 }

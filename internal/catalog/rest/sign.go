@@ -96,12 +96,10 @@ func (b *backend) Sign(ctx context.Context, target string, request []byte) ([]by
 //nolint:wrapcheck // The caller wraps the error.
 func (t *transport) newSignRequest(ctx context.Context, target string, body []byte, config signingConfig) (*http.Request, error) {
 	if len(config.Properties) > 0 {
-		var members map[string]any
-		if err := json.Unmarshal(body, &members); err != nil {
+		var err error
+		if body, err = setMembers(body, map[string]any{"properties": config.Properties}); err != nil {
 			return nil, err
 		}
-		members["properties"] = config.Properties
-		body, _ = json.Marshal(members) // Encoding decoded JSON cannot fail.
 	}
 
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))

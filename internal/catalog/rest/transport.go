@@ -37,7 +37,10 @@ func (t *transport) prepare(req *http.Request) (*http.Request, error) {
 
 // RoundTrip sends one request. The path and body of a signed request are sent unchanged.
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	req, err := t.delegation.apply(req)
+	req, err := addOverwrite(req)
+	if err == nil {
+		req, err = t.delegation.apply(req)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func HasUniqueName(location string) bool {
 func NextLocation(meta table.Metadata, current string) (string, error) {
 	match := versionedName.FindStringSubmatch(path.Base(current))
 	if match == nil {
-		return "", fmt.Errorf("the name of the metadata file %s has no version: register the table with a copy named like 00001-UUID.metadata.json", current)
+		return "", fmt.Errorf("the name of the metadata file %s has no version: pass a copy named like 00001-UUID.metadata.json to repair --repoint-to", current)
 	}
 	version, err := strconv.Atoi(match[1] + match[2])
 	if err != nil {

@@ -1,9 +1,12 @@
 package metadatafile
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
+	"path"
 	"slices"
 
 	icebergio "github.com/apache/iceberg-go/io"
@@ -68,6 +71,24 @@ func ReadOutline(files icebergio.IO, location string) (*Outline, error) {
 		return nil, nil
 	}
 	return v, nil
+}
+
+// OutlineOf returns the outline of a loaded table.
+func OutlineOf(tbl *table.Table) (*Outline, error) {
+	v := &Outline{Header: Header{Path: tbl.MetadataLocation()}}
+	raw, err := json.Marshal(tbl.Metadata())
+	if err == nil {
+		err = metadatajson.Decode(raw, v)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("outline %s: %w", v.Path, err)
+	}
+	return v, nil
+}
+
+// Follows reports whether the metadata log of o has the file at location, however its directory is spelled.
+func (o *Outline) Follows(location string) bool {
+	return slices.ContainsFunc(o.Log, func(entry table.MetadataLogEntry) bool { return path.Base(entry.MetadataFile) == path.Base(location) })
 }
 
 // Base returns the version that o was derived from. Without a metadata log, it has no file name

@@ -18,6 +18,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
@@ -113,7 +114,7 @@ func examine(ctx context.Context, committer *commit.Committer, tbl *table.Table,
 	checkOptions.Ref = branchview.Name(tbl)
 	checkOptions.ForRepair = true
 	checkOptions.FindIntact = true
-	checkOptions.CanRepoint = committer.Config().Catalog.IsMetastore()
+	checkOptions.RepointCaveat = catalog.RepointCaveat(committer.Config().Catalog)
 	checked, err := check.Table(ctx, branchview.Main(tbl), checkOptions)
 	if err != nil {
 		return nil, nil, fmt.Errorf("check %s: %w", committer.Name(), err)

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/commit"
@@ -54,11 +56,17 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 		return report, nil
 	}
 
-	// lost is nil if the current metadata file is readable. If the file is lost but has a copy, restoring the copy
-	// gives up no commits.
-	lost, err := check.LostMetadata(ctx, cat, target.Identifier(), from, checkOptions)
-	if err != nil {
-		return report, err
+	// lost is nil if the table loads, which a REST catalog may do without the file. If the file is lost but has a copy,
+	// restoring the copy gives up no commits.
+	var lost *check.Report
+	current, loadErr := committer.LoadBeforeRepoint(ctx)
+	if loadErr != nil && !errors.Is(loadErr, catalog.ErrTableReplaced) {
+		if lost, err = check.LostMetadata(ctx, cat, target.Identifier(), from, checkOptions); err != nil {
+			return report, err
+		}
+	}
+	if loadErr != nil && lost == nil {
+		return report, fmt.Errorf("compare %s with the current version: %w", target.MetadataLocation(), loadErr)
 	}
 	if lost != nil {
 		if p := (&planner{opts: o.Drops, findings: lost.Findings, search: lost.Copies}); p.checkGivingUp() != "" {
@@ -71,14 +79,18 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 
 	// Confirm that the target belongs to this table, and report what is given up.
 	report.RepointedFrom, report.RepointedTo = from, target.MetadataLocation()
-	var goesBack bool
+	var watch *overwriteWatch
 	if lost == nil {
-		goesBack, err = compareVersions(ctx, committer, target, &report)
+		watch, err = watchOverwrite(ctx, cat, from, target)
+		err = cmp.Or(err, compareVersions(current, target, &report))
 	} else {
-		err = describeLoss(committer, target, lost.Findings[0], &report)
+		err = describeLoss(target, lost.Findings[0], &report)
 	}
 	if err != nil {
 		return report, err
+	}
+	if caveat := catalog.RepointCaveat(cat); caveat != "" {
+		report.Notes = append(report.Notes, caveat)
 	}
 
 	// A target with a successor in storage is normally rejected, because the next commit would fork the history. But a
@@ -90,21 +102,32 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 	}
 
 	// The advice of that check assumes that the entry points to target, and would discard the table's current version.
+	goesBack := lost == nil && target.Metadata().LastUpdatedMillis() <= current.Metadata().LastUpdatedMillis()
 	if goesBack && errors.Is(err, ownership.ErrUnknownCommits) {
-		return report, fmt.Errorf("%s is older than the table's current metadata file, and the later files would look like commits through another catalog; "+
-			"to give up commits, use --rollback-to; to undo an expiration, follow the report of restore: %w", target.MetadataLocation(), outcome.ErrSkipped)
+		return report, olderError(target, "the later files would look like commits through another catalog")
 	}
 	if err != nil || o.DryRun {
 		return report, err
 	}
-	return report, committer.Repoint(ctx, cat, from, target)
+
+	if err := committer.Repoint(ctx, cat, from, target); err != nil {
+		return report, err
+	}
+	watch.report(ctx, committer, &report)
+	return report, nil
+}
+
+// olderError rejects a target that precedes the table's current version. reason completes the sentence.
+func olderError(target *table.Table, reason string) error {
+	return fmt.Errorf("%s is older than the table's current metadata file, and %s; to give up commits, use --rollback-to; "+
+		"to undo an expiration, follow the report of restore: %w", target.MetadataLocation(), reason, outcome.ErrSkipped)
 }
 
 // describeLoss adds notes to report on the commits that are given up by pointing the catalog entry at target. It is for
 // a table whose current metadata file is missing or corrupt; lost is the finding about that file. The table's UUID
 // cannot be read from that file, so describeLoss returns ErrSkipped unless target's metadata file is in the same
 // directory.
-func describeLoss(committer *commit.Committer, target *table.Table, lost check.Finding, report *result.Repair) error {
+func describeLoss(target *table.Table, lost check.Finding, report *result.Repair) error {
 	from, to := lost.File, target.MetadataLocation()
 	if !check.InSameDirectory(from, to) {
 		return fmt.Errorf("%s must differ from %s only in the file name, including the scheme, or it may belong to another table: %w", to, from, outcome.ErrSkipped)
@@ -115,23 +138,27 @@ func describeLoss(committer *commit.Committer, target *table.Table, lost check.F
 	if len(lost.Candidates) > 0 && !slices.Contains(lost.Candidates, to) {
 		report.Notes = append(report.Notes, "the commit of this version may have failed; the newest usable version is "+strings.Join(lost.Candidates, " or "))
 	}
-	if !committer.Config().Catalog.IsMetastore() {
-		report.Notes = append(report.Notes, "the table is dropped without purging and registered again, so grants on it may have to be renewed")
-	}
 	return nil
 }
 
-// compareVersions lists in report.GivenUp the snapshots that the table's current version has and target lacks, and
-// reports whether target is the older version. It returns an error if target belongs to another table.
-func compareVersions(ctx context.Context, committer *commit.Committer, target *table.Table, report *result.Repair) (isOlder bool, _ error) {
-	current, err := committer.LoadBeforeRepoint(ctx) // It rejects a table with another UUID.
-	if err != nil {
-		return false, fmt.Errorf("compare %s with the current version: %w", report.RepointedTo, err)
-	}
+// compareVersions lists in report.GivenUp the snapshots that the table's current version has and target lacks. It returns
+// ErrSkipped if another writer has changed the table since target. Storage shows that too, but only if it can be listed
+// and has the later files.
+func compareVersions(current, target *table.Table, report *result.Repair) error {
 	for _, snapshot := range current.Metadata().Snapshots() {
 		if target.SnapshotByID(snapshot.SnapshotID) == nil {
 			report.GivenUp = append(report.GivenUp, result.NewCommit(&snapshot))
 		}
 	}
-	return target.Metadata().LastUpdatedMillis() <= current.Metadata().LastUpdatedMillis(), nil
+
+	later, laterErr := metadatafile.OutlineOf(current)
+	earlier, earlierErr := metadatafile.OutlineOf(target)
+	if err := cmp.Or(laterErr, earlierErr); err != nil {
+		return err
+	}
+	predatesLog := len(later.Log) > 0 && earlier.UpdatedMs < later.Log[0].TimestampMs
+	if (later.Follows(earlier.Path) || predatesLog) && later.HasForeignChange(earlier) {
+		return olderError(target, "a writer has changed the table since")
+	}
+	return nil
 }

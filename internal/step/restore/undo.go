@@ -6,6 +6,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/result"
 	"compactor/internal/textfmt"
@@ -53,7 +54,7 @@ func (r *restoration) adviseUndo(ctx context.Context, tbl *table.Table) error {
 func (r *restoration) planUndo(target string, later []string) *result.Undo {
 	committer := r.committer
 	cfg := committer.Config()
-	undo := &result.Undo{MetadataFile: target}
+	undo := &result.Undo{MetadataFile: target, Warning: catalog.RepointCaveat(cfg.Catalog)}
 
 	// The snapshots need the files of the later expirations too, and an interrupted cleanup spans several runs.
 	if r.opts.DryRun || r.hasOtherRuns {
@@ -62,12 +63,6 @@ func (r *restoration) planUndo(target string, later []string) *result.Undo {
 			command += textfmt.Flag("location", location)
 		}
 		undo.Commands = append(undo.Commands, command)
-	}
-
-	// A REST catalog cannot be repointed while it loads the table.
-	if !cfg.Catalog.IsMetastore() {
-		undo.LaterFiles = later
-		return undo
 	}
 
 	// Go back one version at a time. repair rejects a version with two successors, because they look like commits through

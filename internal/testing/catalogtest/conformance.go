@@ -186,7 +186,7 @@ func (c conformance) checkRepoint(t *testing.T) {
 	target, err := c.catalog.LoadVersion(t.Context(), c.ident, c.base.MetadataLocation())
 	require.NoError(t, err)
 	if !c.catalog.IsMetastore() {
-		require.ErrorIs(t, c.catalog.Repoint(t.Context(), lost, target), catalog.ErrLoadsThroughServer)
+		require.ErrorIs(t, c.catalog.Repoint(t.Context(), lost, target), catalog.ErrNotOverwritten)
 	}
 	require.NoError(t, c.catalog.Files(t.Context(), lost).WithoutScope().Remove(lost))
 
