@@ -68,7 +68,7 @@ func FindLostDeletes(ctx context.Context, tbl *table.Table, o LostDeleteOptions)
 		err = s.findUpdatedSurvivors(ctx)
 	}
 	if err == nil {
-		err = s.findRemovedTargets(ctx)
+		err = s.findRemovedTargets(ctx, s.deletes)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, manifest.ErrCorrupt) {
 		return nil, fmt.Errorf("look for lost deletes in %s: %w", tablename.Of(tbl), err)
@@ -181,6 +181,7 @@ type positionDeletes struct {
 	liveEntry
 
 	targets      []string // its data files
+	isPresumed   bool     // targets comes from deletefile.PresumedTarget, and may be wrong
 	isUnreadable bool     // it is missing or corrupt
 }
 
@@ -233,7 +234,8 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 		added := cmp.Or(s.writes[d.Sequence], s.rebases[d.Sequence])
 		isOriginal := added != nil && added.SnapshotID == d.snapshotID // A merged delete file keeps its sequence number.
 		if isOriginal && d.file.ContentType() == iceberg.EntryContentPosDeletes && (s.opts.Selects == nil || s.opts.Selects(d.File)) {
-			d.targets = []string{cmp.Or(TargetOf(d.file), duckDBTarget(d.file))}
+			d.targets = []string{cmp.Or(TargetOf(d.file), deletefile.PresumedTarget(d.file))}
+			d.isPresumed = d.targets[0] != TargetOf(d.file)
 			d.file = manifest.WithoutStatistics(d.file, d.file.Partition())
 			found[i] = append(found[i], d)
 		}
@@ -245,26 +247,19 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 	slices.SortFunc(s.deletes, func(a, b *positionDeletes) int { return compareAge(b.liveEntry, a.liveEntry) })
 
 	// Only its contents name the data files of a delete file that has several.
+	return s.readTargets(ctx, slices.DeleteFunc(slices.Clone(s.deletes), func(d *positionDeletes) bool { return d.targets[0] != "" }))
+}
+
+// readTargets sets the targets of position delete files from their contents.
+func (s *lostDeleteSearch) readTargets(ctx context.Context, deletes []*positionDeletes) error {
 	const readers = 4
-	return parallel.ForEach(ctx, readers, s.deletes, func(ctx context.Context, _ int, d *positionDeletes) error {
-		if d.targets[0] != "" {
-			return nil
-		}
+	return parallel.ForEach(ctx, readers, deletes, func(ctx context.Context, _ int, d *positionDeletes) error {
 		targets := map[string]bool{}
 		err := s.read(ctx, d, func(path string, _ int64) { targets[path] = true })
 		d.targets = slices.Sorted(maps.Keys(targets))
+		d.isPresumed = false
 		return err
 	})
-}
-
-// duckDBTarget returns the data file of DuckDB's position deletes, or "". DuckDB records it in the bounds of the
-// metadata column _file, which other readers ignore.
-func duckDBTarget(df iceberg.DataFile) string {
-	const fileFieldID = math.MaxInt32 - 1
-	if lower := string(df.LowerBoundValues()[fileFieldID]); lower == string(df.UpperBoundValues()[fileFieldID]) {
-		return lower
-	}
-	return ""
 }
 
 // read visits the rows that d deletes. It returns only the errors of requests that could succeed later.
@@ -302,9 +297,9 @@ func (s *lostDeleteSearch) report(ctx context.Context, d *positionDeletes, wereU
 
 // findRemovedTargets reads the history from newest to oldest. A data file that a snapshot has was not gone for earlier
 // deletes either, so one snapshot usually explains all the deletes that a compaction has left.
-func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context) error {
+func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context, deletes []*positionDeletes) error {
 	unseen := map[string]bool{}
-	for _, d := range s.deletes {
+	for _, d := range deletes {
 		for _, path := range d.targets {
 			if s.writes[d.Sequence] != nil && (s.opts.IsLive == nil || !s.opts.IsLive(path)) {
 				unseen[dataIdentity(path)] = true
@@ -313,8 +308,9 @@ func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context) error {
 	}
 	isUnseen := func(path string) bool { return unseen[dataIdentity(path)] }
 
+	var doubtful []*positionDeletes
 	visited := map[string]bool{}
-	for _, d := range s.deletes {
+	for _, d := range deletes {
 		write := s.writes[d.Sequence]
 		if write == nil {
 			continue
@@ -327,13 +323,26 @@ func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context) error {
 				return err
 			}
 		}
-		if slices.ContainsFunc(d.targets, isUnseen) {
+
+		switch {
+		case !slices.ContainsFunc(d.targets, isUnseen):
+		case d.isPresumed:
+			doubtful = append(doubtful, d)
+		default:
 			if err := s.report(ctx, d, false, func(path string, _ int64) bool { return isUnseen(path) }); err != nil {
 				return err
 			}
 		}
 	}
-	return nil
+	if len(doubtful) == 0 {
+		return nil
+	}
+
+	// A presumed data file is also missing from a table that was moved, so search again for the files in the contents.
+	if err := s.readTargets(ctx, doubtful); err != nil {
+		return err
+	}
+	return s.findRemovedTargets(ctx, doubtful)
 }
 
 // removeLive removes the data files of a snapshot from unseen. It skips visited manifests.

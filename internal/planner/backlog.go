@@ -72,7 +72,7 @@ func findBacklog(s *snapshot.Snapshot, o Options, addedAt func(*snapshot.Entry) 
 	}
 	scopes := s.ByPartition()
 	for scope, data := range scopes {
-		b.markPartition(data, s.Deletes.PartitionScoped(scope), b.scale(scope, data))
+		b.markPartition(data, s.UnattributedDeletes(scope), b.scale(scope, data))
 	}
 
 	// Equality deletes justify a rewrite only if no conversion will remove them.
@@ -120,9 +120,9 @@ func (b *backlog) slowsQuietPartition(e *snapshot.Entry, deleted, rows int64) bo
 }
 
 // includes reports whether the data file e should be rewritten because of deletes that it shares with other files, or
-// because it has enough deleted rows for a quiet partition. applied has the deletes that apply to e.
-func (b *backlog) includes(e *snapshot.Entry, applied snapshot.Applied) bool {
-	return b.marked[e] || b.slowsQuietPartition(e, applied.DeletedRows(b.snapshot.ByPath), e.File.Count())
+// because it has enough deleted rows for a quiet partition. load measures the deletes of e.
+func (b *backlog) includes(e *snapshot.Entry, load snapshot.DeleteLoad) bool {
+	return b.marked[e] || b.slowsQuietPartition(e, load.Rows, e.File.Count())
 }
 
 // includesForAge reports whether the data file e should be rewritten under the rule that old files tolerate fewer

@@ -62,18 +62,18 @@ func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error)
 
 	o := e.options
 	size := entry.File.FileSizeBytes()
-	deleted := applied.DeletedRows(e.snapshot.ByPath)
-	deleteRatio := Ratio(deleted, entry.File.Count())
+	load := e.snapshot.DeleteLoad(entry, applied)
+	deleteRatio := Ratio(load.Rows, entry.File.Count())
 	m := mark{liveBytes: size - int64(float64(size)*deleteRatio), small: size < o.MinFileSize, large: o.isOversized(entry.File)}
 
 	// Apply the rules for deletes. The rule for old files comes last, because agedDeletes means that no other rule
 	// applies.
 	e.highestRatio = max(e.highestRatio, deleteRatio)
-	tooMany := o.DeleteFileThreshold > 0 && applied.FileCount() >= o.DeleteFileThreshold
-	backlog := applied.FileCount() > 0 && e.hasBacklog(entry, applied)
-	reachesRatio := deleted > 0 && deleteRatio >= o.DeleteRatioThreshold
+	tooMany := o.DeleteFileThreshold > 0 && load.Files >= o.DeleteFileThreshold
+	backlog := load.Files > 0 && e.hasBacklog(entry, load)
+	reachesRatio := load.Rows > 0 && deleteRatio >= o.DeleteRatioThreshold
 	m.tooManyDeletes = tooMany || backlog || reachesRatio
-	if !m.tooManyDeletes && applied.FileCount() > 0 {
+	if !m.tooManyDeletes && load.Files > 0 {
 		m.agedDeletes = e.backlog.includesForAge(entry, deleteRatio) // hasBacklog has set the backlog.
 		m.tooManyDeletes = m.agedDeletes
 	}
@@ -163,11 +163,11 @@ func (e *evaluator) isCandidate(entry *snapshot.Entry, m mark) bool {
 
 // hasBacklog reports whether a data file should be rewritten because of deletes that it shares with other files, or
 // because it has enough deleted rows for a quiet partition. The first call computes e.backlog for the whole snapshot.
-func (e *evaluator) hasBacklog(entry *snapshot.Entry, applied snapshot.Applied) bool {
+func (e *evaluator) hasBacklog(entry *snapshot.Entry, load snapshot.DeleteLoad) bool {
 	if e.backlog == nil {
 		e.backlog = findBacklog(e.snapshot, e.options, e.addedAt, e.ages)
 	}
-	return e.backlog.includes(entry, applied)
+	return e.backlog.includes(entry, load)
 }
 
 // wasWrittenRecently reports whether any of the files is in a partition that was written to within

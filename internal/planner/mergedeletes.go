@@ -92,7 +92,7 @@ type PartitionDeletes struct {
 	Deletes []*snapshot.Entry
 	// Data has all data files that Deletes can apply to, and may have others of the partition.
 	Data []*snapshot.Entry
-	// FileScoped reports whether each input references a single data file, and each output must do so too.
+	// FileScoped reports whether each input counts against a single data file, and each output must reference only one.
 	FileScoped bool
 }
 
@@ -219,9 +219,9 @@ func (m *mergeSelector) canMergePositions(s *PartitionDeletes) bool {
 // file of the partition. The result has at most two merges, because partition-scoped and file-scoped delete files are
 // usually merged separately.
 func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*PartitionDeletes) {
-	byFile := make(map[string][]*snapshot.Entry) // "" has the partition-scoped files
+	byFile := make(map[string][]*snapshot.Entry) // "" has the files that count against the whole partition
 	for _, e := range all.Deletes {
-		ref := e.ReferencedFile(m.plan.Snapshot.ByPath)
+		ref := m.plan.Snapshot.AttributedFile(e)
 		byFile[ref] = append(byFile[ref], e)
 	}
 
@@ -244,16 +244,34 @@ func (m *mergeSelector) selectPositions(all *PartitionDeletes) (out []*Partition
 	}
 
 	// Writers replace file-scoped deletes, and planners compute delete ratios from them, so they stay file-scoped.
+	// A file that is only attributed to its data file is replaced even if it is alone, because readers open it for
+	// every data file of the partition.
 	for _, data := range all.Data {
-		if deletes := mergeableDeletes(byFile[data.Path()]); len(deletes) > 1 {
+		deletes := mergeableDeletes(byFile[data.Path()])
+		if len(deletes) < 2 {
+			deletes = slices.DeleteFunc(byFile[data.Path()], m.isFileScoped)
+		}
+		if len(deletes) > 0 {
 			narrow.Deletes = append(narrow.Deletes, deletes...)
 			narrow.Data = append(narrow.Data, data)
 		}
+	}
+	if !m.areFileScoped(narrow.Deletes) { // An attribution may be wrong, and the merge must keep every delete.
+		narrow.Data = all.Data
 	}
 	if len(narrow.Deletes) > 0 {
 		out = append(out, &narrow)
 	}
 	return out
+}
+
+// isFileScoped reports whether a position delete file can apply to only one data file.
+func (m *mergeSelector) isFileScoped(d *snapshot.Entry) bool {
+	return !d.PartitionWide(m.plan.Snapshot.ByPath)
+}
+
+func (m *mergeSelector) areFileScoped(deletes []*snapshot.Entry) bool {
+	return !slices.ContainsFunc(deletes, func(d *snapshot.Entry) bool { return !m.isFileScoped(d) })
 }
 
 // isSelected reports whether the delete files of a partition may be merged, given its data files. At least one data
@@ -289,7 +307,7 @@ func (m *mergeSelector) refresh(planned *PartitionDeletes) *PartitionDeletes {
 		return nil
 	case m.tbl.Metadata().Version() >= 3 && len(m.positions[s.Deletes[0].Scope()]) != len(s.Deletes):
 		return nil // Position delete files add up, but a deletion vector supersedes those that it does not include.
-	case s.FileScoped:
+	case s.FileScoped && m.areFileScoped(s.Deletes):
 		for _, e := range planned.Data {
 			seen[e.Path()] = true
 		}

@@ -81,9 +81,9 @@ type Options struct {
 	// order are rewritten regardless of the gain. Without RequireGain, the scan cost is no condition for such a
 	// rewrite.
 	RequireGain bool `json:",omitempty"`
-	// DeleteFileThreshold makes a data file a candidate if at least this many delete files apply to it. If it is 0,
-	// only equality delete files that are not converted have a limit: one per 4 MiB of the data that they apply to, but
-	// at least 20 and at most 1000.
+	// DeleteFileThreshold makes a data file a candidate if at least this many delete files count against it; see
+	// [snapshot.DeleteLoad]. If it is 0, only equality delete files that are not converted have a limit: one per 4 MiB
+	// of the data that they apply to, but at least 20 and at most 1000.
 	DeleteFileThreshold int
 	// DeleteRatioThreshold makes a file a candidate when file-scoped deletes and deletion vectors cover at least this
 	// ratio of its rows, or when equality deletes or partition-scoped position deletes reach this ratio of all the rows

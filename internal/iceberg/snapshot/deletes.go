@@ -86,11 +86,10 @@ func (idx *DeleteIndex) add(e *Entry, meta table.Metadata, s *Snapshot) error {
 // sort orders the position deletes of each partition, and builds idx.equality. Call it after all deletes have been
 // added.
 func (idx *DeleteIndex) sort() {
-	bySequence := func(a, b *Entry) int { return cmp.Compare(a.Sequence, b.Sequence) }
 	idx.equality = make(map[string][]*Entry)
 	for scope, list := range idx.byScope {
 		if strings.HasPrefix(scope, partitionScope) {
-			slices.SortStableFunc(list, bySequence)
+			slices.SortStableFunc(list, compareSequences)
 		}
 		if !strings.HasPrefix(scope, equalityScope) {
 			continue
@@ -98,9 +97,11 @@ func (idx *DeleteIndex) sort() {
 		if scope != equalityScope {
 			list = slices.Concat(idx.byScope[equalityScope], list)
 		}
-		idx.equality[scope] = slices.SortedStableFunc(slices.Values(list), bySequence)
+		idx.equality[scope] = slices.SortedStableFunc(slices.Values(list), compareSequences)
 	}
 }
+
+func compareSequences(a, b *Entry) int { return cmp.Compare(a.Sequence, b.Sequence) }
 
 // ForFile returns the deletes that apply to a data file.
 func (idx *DeleteIndex) ForFile(data *Entry) (Applied, error) {
@@ -137,8 +138,7 @@ func (idx *DeleteIndex) positional(data *Entry) (out []*Entry) {
 	}
 
 	scope := partitionScope + data.Scope()
-	shared := idx.byScope[scope]
-	shared = shared[sort.Search(len(shared), func(i int) bool { return shared[i].Sequence >= data.Sequence }):]
+	shared := notOlderThan(data, idx.byScope[scope])
 	switch {
 	case len(shared) == 0:
 		return out
@@ -154,6 +154,11 @@ func (idx *DeleteIndex) positional(data *Entry) (out []*Entry) {
 	default:
 		return append(out, shared...)
 	}
+}
+
+// notOlderThan returns the suffix of deletes, which are in sequence number order, that is at least as new as data.
+func notOlderThan(data *Entry, deletes []*Entry) []*Entry {
+	return deletes[sort.Search(len(deletes), func(i int) bool { return deletes[i].Sequence >= data.Sequence }):]
 }
 
 // Equality returns the equality deletes that apply to a data file, regardless of their bounds.
@@ -176,12 +181,6 @@ func newerThan(data *Entry, deletes []*Entry) []*Entry {
 		return nil
 	}
 	return deletes[first:]
-}
-
-// PartitionScoped returns the position delete files that can reference any file of the partition with the
-// given Entry.Scope.
-func (idx *DeleteIndex) PartitionScoped(scope string) []*Entry {
-	return idx.byScope[partitionScope+scope]
 }
 
 // EqualityByScope returns the equality deletes by Entry.Scope. Those that apply to all partitions
@@ -225,20 +224,6 @@ func (a Applied) PositionBased() []*Entry {
 // FileCount returns the number of delete files.
 func (a Applied) FileCount() int {
 	return boolToInt(a.Vector != nil) + len(a.Positional) + len(a.Equality)
-}
-
-// DeletedRows returns the number of rows that file-scoped deletes remove.
-func (a Applied) DeletedRows(live map[string]*Entry) (n int64) {
-	if a.Vector != nil {
-		return a.Vector.File.Count()
-	}
-	for _, d := range a.Positional {
-		if d.ReferencedFile(live) == "" {
-			break
-		}
-		n += d.File.Count()
-	}
-	return n
 }
 
 // sameVector reports whether two entries point at the same blob of a Puffin file.

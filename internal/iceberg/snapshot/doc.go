@@ -5,5 +5,5 @@
 // size in a temporary file, and divides it into batches with a Loader each.
 //
 // The package never opens a data file. It opens a position delete file only if the bounds do not show
-// which data files it references.
+// which data files it references. The bounds of DuckDB 1.5 only choose the files to rewrite; see [Snapshot.DeleteLoad].
 package snapshot

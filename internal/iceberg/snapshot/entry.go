@@ -37,6 +37,7 @@ type Entry struct {
 	// lowPath and highPath bound file_path in a position delete file.
 	lowPath, highPath string
 	bounded           bool
+	presumedTarget    string      // set only if nothing else in the entry narrows its scope; see attribution
 	metricsLoaded     bool        // ExtraMetrics and NaNs are set
 	rangesKey         string      // identifies the sort order of Ranges
 	keys              []keyBounds // see MayMatch
@@ -54,7 +55,7 @@ func (e *Entry) Path() string { return e.File.FilePath() }
 // Spec returns the file's partition spec ID.
 func (e *Entry) Spec() int { return int(e.File.SpecID()) }
 
-// setPathBounds records the range of data file paths in a position delete file.
+// setPathBounds records what the bounds of a position delete file show about the paths of its data files.
 func (e *Entry) setPathBounds(df iceberg.DataFile) {
 	low, hasLow := df.LowerBoundValues()[deletefile.FilePathFieldID]
 	high, hasHigh := df.UpperBoundValues()[deletefile.FilePathFieldID]
@@ -62,6 +63,8 @@ func (e *Entry) setPathBounds(df iceberg.DataFile) {
 		e.lowPath = string(low)
 		e.highPath = string(high)
 		e.bounded = true
+	} else if df.ReferencedDataFile() == nil {
+		e.presumedTarget = deletefile.PresumedTarget(df)
 	}
 }
 

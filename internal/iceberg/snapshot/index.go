@@ -424,7 +424,7 @@ func (idx *index) pruningKeepsDeletes() (bool, error) {
 func (idx *index) appendBody(out []byte, e *Entry, b *body) ([]byte, error) {
 	*b = body{
 		File: manifest.NewSlimRecord(e.File), FileSequence: e.fileSequence, SnapshotID: e.SnapshotID, Position: e.Position,
-		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath),
+		Bounded: e.bounded, LowPath: []byte(e.lowPath), HighPath: []byte(e.highPath), Presumed: []byte(e.presumedTarget),
 		MetricsLoaded: e.metricsLoaded, ExtraMetrics: e.ExtraMetrics, NoNaNs: e.NaNs != nil && maps.Equal(e.NaNs, idx.metrics.allZero),
 	}
 	if !b.NoNaNs {
@@ -451,7 +451,7 @@ func (idx *index) decodeEntry(h header, in []byte, b *body) (*Entry, error) {
 	e := &Entry{
 		File: b.File.File(part.values), Sequence: h.sequence, fileSequence: b.FileSequence, PartitionKey: part.key,
 		SnapshotID: b.SnapshotID, Position: b.Position,
-		bounded: b.Bounded, lowPath: string(b.LowPath), highPath: string(b.HighPath),
+		bounded: b.Bounded, lowPath: string(b.LowPath), highPath: string(b.HighPath), presumedTarget: string(b.Presumed),
 		metricsLoaded: b.MetricsLoaded, ExtraMetrics: b.ExtraMetrics,
 	}
 	if b.NoNaNs {

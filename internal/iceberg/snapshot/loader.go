@@ -61,6 +61,9 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 	default:
 		s, err = l.loadAll(ctx, tbl, reader, manifests, o)
 	}
+	if err == nil && l.batch == nil && !s.IsPartial() { // A survey has read these files, and more.
+		err = s.findAbandonedDeletes(ctx, reader.Storage, l.cache)
+	}
 	if err == nil && o.UpsertsSince != nil {
 		s.upserts, err = findUpsertSpecs(ctx, tbl, reader, manifests, *o.UpsertsSince)
 	}
@@ -75,6 +78,7 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 		return nil, fmt.Errorf("plan snapshot %d: %w", head.SnapshotID, err)
 	}
 
+	s.attributeDeletes()
 	s.ID = head.SnapshotID
 	s.SequenceNumber = head.SequenceNumber
 	s.loader = l

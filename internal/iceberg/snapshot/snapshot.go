@@ -47,13 +47,14 @@ type Snapshot struct {
 	shared      map[*Entry]bool  // deletes that may apply to a data file that is not in Data
 	byPathOrder []pathOrderEntry // see withinBounds
 	unread      unreadManifests
+	attribution attribution
+	// ineffective is true for the partition-scoped position deletes that were read, and reference no file in Data.
+	ineffective map[*Entry]bool
 
 	anchors            []*Entry // see Anchors
 	oldestListedDelete int64    // see OldestEquality
 
-	// These are set only for a batch.
-	manifests   []iceberg.ManifestFile // without those that are pruned
-	ineffective map[*Entry]bool        // partition-scoped position deletes that reference no file in Data
+	manifests []iceberg.ManifestFile // of a batch, without those that are pruned
 }
 
 // New returns a snapshot of the given data and delete entries. It reads nothing, so it sets only Data, ByPath
@@ -395,6 +396,8 @@ func inPathOrder(data []*Entry) []pathOrderEntry {
 //   - deletion vectors and file-scoped position deletes whose data file is not live;
 //   - position deletes in a partition that has only newer data files;
 //   - equality deletes with no older data file in their scope whose bounds admit their keys.
+//
+// The contents identify a fourth kind, in s.ineffective.
 //
 // A delete file is kept anyway if it references a live data file, even in another partition, if
 // another entry for the same file applies, or if no manifest can be written for its spec.

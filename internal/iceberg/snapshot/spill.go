@@ -140,6 +140,7 @@ var bodySchema = avro.MustParse(`{"type": "record", "name": "body", "fields": [
 	{"name": "bounded", "type": "boolean"},
 	{"name": "low_path", "type": "bytes"},
 	{"name": "high_path", "type": "bytes"},
+	{"name": "presumed_target", "type": "bytes"},
 	{"name": "metrics_loaded", "type": "boolean"},
 	{"name": "extra_metrics", "type": "boolean"},
 	{"name": "no_nans", "type": "boolean"},
@@ -164,6 +165,7 @@ type body struct {
 	Bounded       bool                `avro:"bounded"`
 	LowPath       []byte              `avro:"low_path"`
 	HighPath      []byte              `avro:"high_path"`
+	Presumed      []byte              `avro:"presumed_target"`
 	MetricsLoaded bool                `avro:"metrics_loaded"`
 	ExtraMetrics  bool                `avro:"extra_metrics"`
 	NoNaNs        bool                `avro:"no_nans"` // all counts are known to be 0

@@ -196,3 +196,8 @@ func TestDuckDB_OlderReleases(t *testing.T) {
 		})
 	}
 }
+
+// DuckDB 1.5, which ColdFront embeds, names a delete file's data file only in bounds that readers ignore.
+func TestDuckDB_OlderDeletesCountAgainstTheirOwnFile(t *testing.T) {
+	testDeletesOfOneFile(t, "DELETE FROM %s WHERE id BETWEEN 600 AND 659", embeddedEngine("older_duckdb.py", "engines-duckdb-1.5").querier(t))
+}

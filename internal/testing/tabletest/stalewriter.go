@@ -46,7 +46,7 @@ func (w *StaleWriter) Delete(tb testing.TB, tbl *table.Table, ids ...int) Statem
 		}
 	}
 	require.NotEmpty(tb, positions, "rows %v", ids)
-	return Statement{deletes: writePositionDeletes(tb, tbl, positions)}
+	return Statement{deletes: writePositionDeletes(tb, tbl, positions).Build()}
 }
 
 // Update prepares UPDATE SET s = value WHERE id = id. As in SQL, every matching row gets a new version.

@@ -293,6 +293,7 @@ func LargestFileSize(tb testing.TB, tbl *table.Table) int64 {
 
 // The reserved field ids of position-delete files (Iceberg spec, "Reserved Field IDs").
 const (
+	fieldFile     = 2147483646
 	fieldFilePath = 2147483546
 	fieldPos      = 2147483545
 )
@@ -305,13 +306,23 @@ func CommitSharedPositionDelete(tb testing.TB, tbl *table.Table, ids []int64) *t
 	for _, path := range Files(tb, tbl) {
 		rows[path] = findPositions(tb, tbl, path, ids)
 	}
-	deletes := writePositionDeletes(tb, tbl, rows)
+	deletes := writePositionDeletes(tb, tbl, rows).Build()
 	require.EqualValues(tb, len(ids), deletes.Count(), "number of matching rows")
 	return Statement{deletes: deletes}.Commit(tb, tbl)
 }
 
-// writePositionDeletes writes a position delete file without bounds. rows has the positions by data file.
-func writePositionDeletes(tb testing.TB, tbl *table.Table, rows map[string][]int64) iceberg.DataFile {
+// CommitDuckDBDelete deletes positions from a data file of an unpartitioned table, as DuckDB 1.5 does. The entry of the
+// delete file has bounds only for the metadata column _file, and they equal named. DuckDB sets named to dataFile.
+func CommitDuckDBDelete(tb testing.TB, tbl *table.Table, dataFile, named string, positions ...int64) *table.Table {
+	tb.Helper()
+	bounds := map[int][]byte{fieldFile: []byte(named)}
+	deletes := writePositionDeletes(tb, tbl, map[string][]int64{dataFile: positions}).LowerBoundValues(bounds).UpperBoundValues(bounds)
+	return Statement{deletes: deletes.Build()}.Commit(tb, tbl)
+}
+
+// writePositionDeletes writes a position delete file, and returns its entry without bounds. rows has the positions by
+// data file.
+func writePositionDeletes(tb testing.TB, tbl *table.Table, rows map[string][]int64) *iceberg.DataFileBuilder {
 	tb.Helper()
 	fio, err := tbl.FS(context.Background())
 	require.NoError(tb, err)
@@ -324,7 +335,7 @@ func writePositionDeletes(tb testing.TB, tbl *table.Table, rows map[string][]int
 	b, err := iceberg.NewDataFileBuilder(tbl.Spec(), iceberg.EntryContentPosDeletes, path, iceberg.ParquetFile,
 		nil, nil, nil, int64(n), int64(len(raw)))
 	require.NoError(tb, err)
-	return b.Build()
+	return b
 }
 
 func encodePositionDeletes(tb testing.TB, rows map[string][]int64) ([]byte, int) {

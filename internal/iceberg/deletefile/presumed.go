@@ -1,0 +1,24 @@
+package deletefile
+
+import (
+	"bytes"
+
+	"github.com/apache/iceberg-go"
+)
+
+// FileFieldID is the reserved field ID of the metadata column _file.
+const FileFieldID = 2147483646
+
+// PresumedTarget returns the data file for which DuckDB 1.5 has written a position delete file, or "" for the files of
+// other writers. DuckDB records that path in the bounds of _file instead of file_path.
+//
+// Readers ignore those bounds, so the path can be wrong in a table that reads correctly. For example, Spark's
+// rewrite_table_path updates the file's contents and leaves the old path in these bounds. Only the contents show which
+// rows the file deletes, and whether it is still needed.
+func PresumedTarget(df iceberg.DataFile) string {
+	lower, upper := df.LowerBoundValues()[FileFieldID], df.UpperBoundValues()[FileFieldID]
+	if df.ContentType() != iceberg.EntryContentPosDeletes || !bytes.Equal(lower, upper) {
+		return ""
+	}
+	return string(lower)
+}
