@@ -339,14 +339,15 @@ type subscriptionState struct {
 
 // subscriptionState returns the state of the named subscription in the node's database. A missing subscription is not
 // an error, and gives the zero state. The query works on all supported versions, although PostgreSQL 16 added suborigin
-// and changed the type of substream.
+// and changed the type of substream, and PostgreSQL 19 renamed sync_error_count.
 func (m *member) subscriptionState(ctx context.Context, name string) (s subscriptionState, err error) {
 	dest := []any{&s.exists, &s.enabled, &s.running, &s.ready, &s.onlyBakery, &s.syncCommit, &s.origin, &s.stream, &s.errors}
 	err = m.queryRow(ctx, "read subscription "+name, dest, subscriptionSQL(`
 SELECT true, s.subenabled, EXISTS (SELECT FROM pg_stat_subscription w WHERE w.subid = s.oid AND w.pid IS NOT NULL),
        (SELECT coalesce(bool_and(t.srsubstate = 'r'), false) FROM pg_subscription_rel t WHERE t.srsubid = s.oid),
        s.subpublications = ARRAY['bakery'], s.subsynccommit, coalesce(s.origin, 'any'), s.stream,
-       coalesce((SELECT x.apply_error_count + x.sync_error_count FROM pg_stat_subscription_stats x WHERE x.subid = s.oid), 0)
+       coalesce((SELECT x.apply_error_count + coalesce(counts -> 'sync_table_error_count', counts -> 'sync_error_count')::bigint
+                   FROM pg_stat_subscription_stats x, to_jsonb(x) AS counts WHERE x.subid = s.oid), 0)
   FROM (SELECT p.oid, p.subname, p.subdbid, p.subenabled, p.subpublications, p.subsynccommit, left(p.substream::text, 1) AS stream,
                `+originSQL(m.version)+` AS origin FROM pg_subscription p) s %s`), name)
 	if errors.Is(err, pgx.ErrNoRows) {
