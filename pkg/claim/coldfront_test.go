@@ -136,6 +136,27 @@ func TestColdFront_RejectsLocalLockOnMesh(t *testing.T) {
 	}
 }
 
+// ColdFront checks its mesh in each claim, and the operator needs its hint.
+func TestColdFront_ReportsRejectedClaim(t *testing.T) {
+	key := keyOf("orders")
+	for advice, breakMesh := range map[string]string{
+		"Publish it.": "DELETE FROM coldfront.peer_slots",
+		"Lower it.":   "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET wal_sender_timeout = 20000', current_database()); END $$",
+		"Correct it.": "INSERT INTO coldfront.claims VALUES ('" + key.ColdFront("") + "', snowflake.mint(2) + (3600000::bigint << 22))",
+	} {
+		t.Run(advice, func(t *testing.T) {
+			db := testenv.Postgres(t)
+			claimtest.InstallColdFrontMesh(t, db.DSN).Exec(t, breakMesh)
+			c := open(t, claim.Config{Mode: claim.ModeColdFront, DSN: db.DSN})
+
+			_, err := c.Acquire(t.Context(), key, claim.AcquireOptions{Timeout: waitTimeout})
+			var setup *claim.SetupError
+			require.ErrorAs(t, err, &setup)
+			require.Equal(t, advice, setup.Advice)
+		})
+	}
+}
+
 func TestColdFront_CancelsPeerWait(t *testing.T) {
 	db := testenv.Postgres(t)
 	fake := claimtest.InstallColdFrontMesh(t, db.DSN)

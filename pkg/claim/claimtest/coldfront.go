@@ -60,6 +60,8 @@ func InstallColdFrontMesh(tb testing.TB, dsn string) *ColdFront {
 	c.Exec(tb, meshSQL)
 	c.Set(tb, "snowflake.node", "1")
 	c.Set(tb, "coldfront.loopback_dsn", dsn)
+	c.Set(tb, "coldfront.peer_alive_window_ms", fmt.Sprint(SkipAfter.Milliseconds()))
+	c.Set(tb, "wal_sender_timeout", "15s")
 
 	c.peer = &peer{conn: c.connect(tb), claims: map[string][]*peerClaim{}}
 	listener := c.connect(tb)

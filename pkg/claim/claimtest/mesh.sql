@@ -6,6 +6,7 @@ CREATE TABLE spock.node (node_id oid PRIMARY KEY, node_name name NOT NULL);
 CREATE TABLE spock.local_node (node_id oid PRIMARY KEY);
 INSERT INTO spock.node VALUES (1, 'n1'), (2, 'n2');
 INSERT INTO spock.local_node VALUES (1);
+INSERT INTO coldfront.peer_slots VALUES ('n2', 'n1', 'n2_from_n1');
 
 -- A ticket is milliseconds << 22 | sequence number << 10 | node.
 CREATE SCHEMA snowflake;
