@@ -1,6 +1,9 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -167,6 +170,33 @@ func TestColdFrontServer_Errors(t *testing.T) {
 	requireError(f.db.DSN, 2, "coldfront.lakekeeper_endpoint: is not set")
 }
 
+func TestColdFrontServer_EndpointWithoutPath(t *testing.T) {
+	t.Parallel()
+	f, fake := newColdFrontNode(t, claimtest.InstallColdFront)
+	f.create()
+	catalog, err := url.Parse(f.catalog.URL)
+	require.NoError(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(catalog)
+
+	for _, c := range []struct {
+		prefix   string
+		wantCode int
+	}{{"/catalog", 0}, {"", 0}, {"/elsewhere", 1}} {
+		routes := http.NewServeMux()
+		routes.Handle(c.prefix+"/v1/", http.StripPrefix(c.prefix, proxy))
+		server := httptest.NewServer(routes)
+		t.Cleanup(server.Close)
+		fake.Set(t, "coldfront.lakekeeper_endpoint", server.URL)
+
+		r := f.compactor("--dsn", f.db.DSN, "--table", f.name())
+		require.Equal(t, c.wantCode, r.code, "%q: %s", c.prefix, r.stderr)
+		if c.wantCode != 0 {
+			require.Contains(t, r.stderr, server.URL+"/catalog: ")
+			require.Contains(t, r.stderr, server.URL+": ")
+		}
+	}
+}
+
 func TestColdFrontServer_FailureIsInMetrics(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "compactor.prom")
@@ -279,8 +309,7 @@ func TestColdFrontServer_DoctorReportsRejectedClaim(t *testing.T) {
 	args := []string{"doctor", "--dsn", f.coldFrontRole(fake), f.name()}
 	require.Contains(t, f.compactor(args...).stdout, "claims can be acquired")
 
-	fake.Exec(t, `CREATE OR REPLACE FUNCTION coldfront._claim_iceberg_lock(p_iceberg_table text) RETURNS bigint
-		LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'peer n2 has no slot'; END $$`)
+	fake.Exec(t, "DELETE FROM coldfront.peer_slots")
 	r := f.compactor(args...)
 	require.Equal(t, 2, r.code, r.stdout)
 	require.Contains(t, r.stdout, "peer n2 has no slot")

@@ -65,8 +65,11 @@ func (e execution) grep(pattern string) string {
 func TestColdFrontCLI_Compact(t *testing.T) {
 	t.Parallel()
 	f := newColdFrontFixture(t)
-	tbl := tabletest.AppendFilesInOneCommit(t, f.create(props(table.WriteTargetFileSizeBytesKey, "4096")), 12, 10)
+	tbl := tabletest.AppendFilesInOneCommit(t, f.create(), 12, 10)
 	rows := tabletest.Rows(t, tbl)
+
+	plan := "compactor: " + f.name() + " — 1 group(s), 12 of 12 files to rewrite (0 MiB in), " +
+		"target 512 MiB from iceberg-go's default, 0 partition(s) rewritten whole\n"
 
 	// A dry run reports the groups and changes nothing. Flags take one dash or two.
 	for _, args := range [][]string{
@@ -76,7 +79,7 @@ func TestColdFrontCLI_Compact(t *testing.T) {
 	} {
 		r := f.compactor(args...)
 		require.Equal(t, 0, r.code, r.stderr)
-		require.NotEmpty(t, r.grep(`compactor: \S+ — 1 group\(s\), 12 small files -> ~1 \(0 MiB in\)`), r.stdout)
+		require.Contains(t, r.stderr, plan)
 		require.Empty(t, r.grep("nothing to compact"), r.stdout)
 		require.Contains(t, r.stdout, f.name())
 	}
@@ -84,19 +87,60 @@ func TestColdFrontCLI_Compact(t *testing.T) {
 
 	r := f.compactor("--dsn", f.db.DSN, "--table", f.unqualifiedName())
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
-	require.NotEmpty(t, r.grep(`compacted: 12 files -> 1 \(0 MiB -> 0 MiB\)\n`), r.stdout)
+	require.Contains(t, r.stderr, plan+"compactor: "+f.name()+" — compacted: 12 files -> 1 (0 MiB -> 0 MiB), 0 delete file(s) dropped\n")
 	after := f.load()
-	require.Len(t, tabletest.Files(t, after), 1, "the 512 MiB default must override the table property")
+	require.Len(t, tabletest.Files(t, after), 1)
 	require.Equal(t, rows, tabletest.Rows(t, after))
 	require.Equal(t, 1, f.commitCount())
 
 	for _, flags := range [][]string{{"--dry-run"}, nil} {
 		r = f.compactor(append([]string{"--dsn", f.db.DSN, "--table", f.unqualifiedName()}, flags...)...)
 		require.Equal(t, 0, r.code, r.stderr)
-		require.NotEmpty(t, r.grep("nothing to compact"), r.stdout)
+		require.NotEmpty(t, r.grep(` — nothing to compact \(1 files scanned\)`), r.stdout)
 		require.Empty(t, r.grep(`group\(s\)`), r.stdout)
 	}
 	require.Equal(t, 1, f.commitCount())
+}
+
+func TestColdFrontCLI_TargetSizeOfTable(t *testing.T) {
+	t.Parallel()
+	f := newColdFrontFixture(t)
+	tabletest.AppendFilesInOneCommit(t, f.create(props(table.WriteTargetFileSizeBytesKey, "65536", "coldfront.sort-key", "id")), 6, 10)
+	args := []string{"--dsn", f.db.DSN, "--table", f.unqualifiedName(), "--dry-run"}
+
+	require.Contains(t, f.compactor(args...).stderr, "target 65536 bytes from write.target-file-size-bytes, 1 partition(s) rewritten whole\n")
+	require.Contains(t, f.compactor(append(args, "--target-size-mb", "2")...).stderr, "target 2 MiB from --target-size-mb,")
+}
+
+// Only ColdFront's command line rewrites a file for a single deleted row, and only in a table without a sort key.
+func TestColdFrontCLI_AppliesEveryDelete(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		command   string
+		props     []string
+		rewritten int
+	}{
+		"unsorted table":         {command: "--table", rewritten: 1},
+		"sorted table":           {command: "--table", props: []string{"coldfront.sort-key", "id"}},
+		"threshold of the table": {command: "--table", props: []string{"compactor.compact.delete-file-threshold", "2"}},
+		"our own command":        {command: "compact"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newColdFrontFixture(t)
+			f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_FILE_SIZE"] = "1"
+			tbl := tabletest.AppendFilesInOneCommit(t, f.create(props(c.props...)), 3, 10)
+			data := tabletest.Files(t, tbl)[1]
+			rows := tabletest.Rows(t, tabletest.CommitDuckDBDelete(t, tbl, data, data, 0))
+
+			r := f.compactor("--dsn", f.db.DSN, "--output", "json", c.command, f.name())
+			require.Zero(t, r.code, r.stderr)
+			require.Equal(t, c.rewritten, r.step(t).Rewritten.FilesIn)
+			require.Equal(t, c.rewritten > 0, strings.Contains(r.stderr, "compacted: 1 files -> 1 (0 MiB -> 0 MiB), 1 delete file(s) dropped\n"), r.stderr)
+			require.Len(t, tabletest.DeleteFilePaths(t, f.load()), 1-c.rewritten)
+			require.Equal(t, rows, tabletest.Rows(t, f.load()))
+		})
+	}
 }
 
 // compactor acquires the same claim as ColdFront's writers.
@@ -168,6 +212,8 @@ func TestColdFrontCLI_UsageErrors(t *testing.T) {
 		"extra argument":        {append(slices.Clone(validArgs), "events"), `unknown command "events"`},
 		"unknown flag":          {append(slices.Clone(validArgs), "--vacuum"), "vacuum"},
 		"zero target":           {append(slices.Clone(validArgs), "--target-size-mb", "0"), "target-size-mb"},
+		"negative target":       {append(slices.Clone(validArgs), "--target-size-mb", "-5"), "target-size-mb"},
+		"overflowing target":    {append(slices.Clone(validArgs), "--target-size-mb", "8796093022208"), "target-size-mb"},
 		"empty age":             {append(slices.Clone(validArgs), "--expire-older-than="), "--expire-older-than has an empty value"},
 		"non-numeric target":    {append(slices.Clone(validArgs), "--target-size-mb", "much"), "target-size-mb"},
 		"trailing command":      {append(slices.Clone(validArgs), "compact"), "which has no COMMAND"},
@@ -232,8 +278,8 @@ func TestColdFrontCLI_Orphans(t *testing.T) {
 
 	r := run("--orphans", "--dry-run")
 	require.Equal(t, 0, r.code, r.stderr)
-	require.Equal(t, "3 orphan", r.grep(`[0-9]+ orphan`), r.stdout)
-	require.NotEmpty(t, r.grep(`1 group\(s\), 6 small files`), r.stdout)
+	require.Contains(t, r.stderr, " — 3 orphan file(s) older than 72h0m0s would be deleted\n")
+	require.NotEmpty(t, r.grep(`1 group\(s\), 6 of 6 files`), r.stdout)
 	require.Len(t, f.objects(), len(live)+len(orphans), "a dry run deletes nothing")
 
 	r = run("--orphans", "--orphan-age", "240000h", "--dry-run")
@@ -247,7 +293,7 @@ func TestColdFrontCLI_Orphans(t *testing.T) {
 
 	r = run("--orphans")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
-	require.NotEmpty(t, r.grep(`deleted 3 orphan file\(s\), 0 failed, 0 left`), r.stdout)
+	require.NotEmpty(t, r.grep(`deleted 3 orphan file\(s\) older than 72h0m0s\n`), r.stdout)
 	remaining := f.objects()
 	for _, o := range live {
 		require.Contains(t, remaining, o, "files that a snapshot references must be kept")
@@ -257,6 +303,7 @@ func TestColdFrontCLI_Orphans(t *testing.T) {
 	}
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 
+	require.Contains(t, run("--orphans").stderr, " — deleted 0 orphan file(s) older than 72h0m0s\n")
 	r = run("--orphans", "--dry-run")
 	require.Equal(t, "0 orphan", r.grep(`[0-9]+ orphan`), r.stdout)
 	require.NotEmpty(t, r.grep("nothing to compact"), r.stdout)
@@ -274,7 +321,7 @@ func TestColdFrontCLI_SkippedTable(t *testing.T) {
 
 	r := f.compactor("--dsn", f.db.DSN, "--table", f.unqualifiedName(), "--orphans")
 	require.Equal(t, 0, r.code, r.stdout+r.stderr)
-	require.NotEmpty(t, r.grep("NOT compacted: .*sort"), r.stdout)
+	require.NotEmpty(t, r.grep(f.name()+" NOT compacted: .*sort.*Fix coldfront.sort-key or unset it"), r.stdout)
 	require.NotEmpty(t, r.grep(`deleted 1 orphan file`), r.stdout)
 	require.NotContains(t, f.objects(), orphan)
 
@@ -302,15 +349,15 @@ func TestColdFrontCLI_Expire(t *testing.T) {
 	snapshots := func() int { return len(f.load().Metadata().Snapshots()) }
 	countPattern := `[0-9]+ snapshot`
 
-	require.Equal(t, "6 snapshot", run("--expire-snapshots", "--dry-run").grep(countPattern), "the default of 168 h expires nothing")
+	require.Contains(t, run("--expire-snapshots", "--dry-run").stderr, f.name()+": 6 snapshot(s); would expire 0 and keep 6\n", "the default of 168 h expires nothing")
 	r := run("--expire-snapshots", "--expire-older-than", "0s", "--expire-retain-last", "2", "--dry-run")
 	require.Equal(t, "6 snapshot", r.grep(countPattern), r.stdout)
-	require.Contains(t, r.stderr, "would expire 4 and retain 2")
+	require.Contains(t, r.stderr, "would expire 4 and keep 2")
 	require.Equal(t, 6, snapshots())
 
 	// Compaction adds a snapshot. All older snapshots then expire, but their files are kept.
 	r = run("--expire-snapshots", "--expire-older-than", "0s", "--expire-keep-files")
-	require.Contains(t, r.stderr, "expired 6 snapshot(s), retained 1; 0 file(s) deleted")
+	require.Contains(t, r.stderr, f.name()+": expired 6 snapshot(s), kept 1\n")
 	require.Equal(t, 1, snapshots())
 	require.Len(t, f.dataObjects(), 7)
 	require.Equal(t, "1 snapshot", run("--expire-snapshots", "--dry-run").grep(countPattern))
@@ -363,8 +410,8 @@ func TestColdFrontCLI_UsesTheTrash(t *testing.T) {
 
 			r := f.compactor("--dsn", f.db.DSN, "--table", f.unqualifiedName(), "--expire-snapshots", "--expire-older-than", "0s", "--orphans")
 			require.Zero(t, r.code, r.stdout+r.stderr)
-			require.Regexp(t, `expired 1 snapshot\(s\), retained 1; [1-9]\d* file\(s\) deleted, 0 failed, 0 left\n`, r.stderr)
-			require.Contains(t, r.stderr, "deleted 1 orphan file(s), 0 failed, 0 left\n")
+			require.Contains(t, r.stderr, ": expired 1 snapshot(s), kept 1\n")
+			require.Contains(t, r.stderr, "deleted 1 orphan file(s) older than 72h0m0s\n")
 			require.Len(t, f.dataObjects(), 1)
 			if !c.isRestorable {
 				require.Empty(t, f.trash())
@@ -385,7 +432,7 @@ func TestColdFrontCLI_DisabledTable(t *testing.T) {
 
 	r := f.compactor("--dsn", f.db.DSN, "--table", f.unqualifiedName(), "--expire-snapshots", "--expire-older-than", "0s", "--orphans")
 	require.Equal(t, 0, r.code, r.stderr)
-	require.Contains(t, r.stderr, "nothing to compact: ")
+	require.Contains(t, r.stderr, "nothing to compact (0 files scanned): ")
 	require.Contains(t, r.stderr, "NOT expired: ")
 	require.Contains(t, r.stdout, "compactor.disabled")
 	require.Zero(t, f.commitCount())

@@ -15,7 +15,8 @@ func (s ColdFrontServer) settings() map[string]setting {
 	}
 
 	const row = "coldfront.storage_secret"
-	add(keyCatalogURI, lakekeeperURI(s.LakekeeperEndpoint), "coldfront.lakekeeper_endpoint")
+	uri, _ := s.catalogURIs()
+	add(keyCatalogURI, uri, "coldfront.lakekeeper_endpoint")
 	add(keyCatalogWarehouse, s.Warehouse, "coldfront.warehouse")
 	if s.Azure != nil {
 		add("storage.azure.connection_string", s.Azure.ConnectionString.Reveal(), row)
@@ -45,7 +46,6 @@ func (s ColdFrontServer) impliedSettings() map[string]setting {
 	imply := func(name, raw string) { out[name] = setting{raw: raw, origin: Origin{Kind: FromServer}} }
 	imply(keyClaimMode, modeColdFront)
 	imply("storage.override_delete_disabled", "true")
-	imply("defaults."+keyTargetFileSize, "512MiB")
 
 	if s.S3 == nil || s.S3.endpointURL() == "" {
 		return out
@@ -58,16 +58,16 @@ func (s ColdFrontServer) impliedSettings() map[string]setting {
 	return out
 }
 
-// lakekeeperURI returns the REST catalog URL for a Lakekeeper endpoint. It appends /catalog if the
-// endpoint has no path.
-func lakekeeperURI(endpoint string) string {
-	trimmed := strings.TrimRight(strings.TrimSpace(endpoint), "/")
+// catalogURIs returns the URL of the server's REST catalog. Lakekeeper serves it under /catalog, so that is appended
+// to an endpoint without a path. ColdFront itself uses the endpoint as it is, which is then the fallback.
+func (s ColdFrontServer) catalogURIs() (uri, fallback string) {
+	trimmed := strings.TrimRight(strings.TrimSpace(s.LakekeeperEndpoint), "/")
 	u, err := url.Parse(trimmed)
 	if err != nil || u.Host == "" || u.Path != "" {
-		return trimmed
+		return trimmed, ""
 	}
 	u.Path = "/catalog"
-	return u.String()
+	return u.String(), trimmed
 }
 
 // endpointURL prefixes the host and port with the scheme that UseSSL selects, unless Endpoint is empty or already has a

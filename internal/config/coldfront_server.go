@@ -115,6 +115,8 @@ func (m *merger) readColdFrontServer() error {
 	}
 
 	m.cfg.Discovery.fromColdFront = true
+	m.cfg.Discovery.isColdFrontCommand = m.src.RequireColdFront
+	_, m.cfg.Discovery.fallbackURI = server.catalogURIs()
 	m.cfg.Discovery.Sources = append(m.cfg.Discovery.Sources, "ColdFront's settings at "+server.Address)
 
 	// Reject a lock that ColdFront's writers do not take. A file may be meant for other tables, so only a flag or a
@@ -177,6 +179,19 @@ func (m *merger) configuresSection(section string) bool {
 // MayUseColdFront reports whether claim.postgres is a ColdFront server, or may turn out to be one.
 func (c *Config) MayUseColdFront() bool {
 	return c.Claim.Postgres != "" && (c.Discovery.fromColdFront || c.Claim.Mode == modeColdFront || c.Claim.Mode == modeAuto)
+}
+
+// IsColdFrontCommand reports whether the configuration is for the command line of ColdFront's compactor. It is false
+// for compactor's own commands, even if they read a ColdFront server's settings.
+func (c *Config) IsColdFrontCommand() bool { return c.Discovery.isColdFrontCommand }
+
+// FallbackCatalogURI returns the address to try if the server at catalog.uri has no catalog there, or "". Only a URI
+// that was derived from ColdFront's settings can have one.
+func (c *Config) FallbackCatalogURI() string {
+	if c.origins[keyCatalogURI].Kind != FromServer {
+		return ""
+	}
+	return c.Discovery.fallbackURI
 }
 
 // EnabledByEntry reports whether a tables entry sets "disabled" to false for a table. That overrides ColdFront's

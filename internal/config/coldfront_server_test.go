@@ -110,7 +110,7 @@ func TestColdFrontServer_Policy(t *testing.T) {
 	s.DSN = "host=db"
 	c := mustLoad(t, s)
 
-	assert.Equal(t, "512MiB", c.PolicyFor("public.events", props).Compact.TargetFileSize.String())
+	assert.Equal(t, "1MiB", c.PolicyFor("public.events", props).Compact.TargetFileSize.String())
 	assert.Equal(t, "100d", c.PolicyFor("public.events", props).Expire.OlderThan.String(), "a default never shortens a table's retention")
 	assert.Equal(t, "1h", c.PolicyFor("public.events", nil).Expire.OlderThan.String())
 }

@@ -24,7 +24,8 @@ func TestColdFront_PolicyDefaults(t *testing.T) {
 	props := map[string]string{"write.target-file-size-bytes": "1048576", "history.expire.max-snapshot-age-ms": "86400000"}
 
 	p := c.PolicyFor("public.events", props)
-	assert.Equal(t, "512MiB", p.Compact.TargetFileSize.String(), "the table property is ignored, as in ColdFront's CLI")
+	assert.Equal(t, "1MiB", p.Compact.TargetFileSize.String())
+	assert.Equal(t, "512MiB", c.PolicyFor("public.events", nil).Compact.TargetFileSize.String())
 	assert.Equal(t, 5, p.Compact.DeleteFileThreshold)
 	assert.Equal(t, "1d", p.Expire.OlderThan.String(), "the table property overrides the default age")
 	assert.Equal(t, "7d", c.PolicyFor("public.events", nil).Expire.OlderThan.String())
@@ -60,15 +61,22 @@ func TestColdFront_Endpoints(t *testing.T) {
 }
 
 func TestColdFront_CatalogURI(t *testing.T) {
-	for in, want := range map[string]string{
-		"http://lk:8181":                 "http://lk:8181/catalog",
-		"http://lk:8181/":                "http://lk:8181/catalog",
-		"http://lk:8181/catalog":         "http://lk:8181/catalog",
-		"http://lk:8181/catalog/":        "http://lk:8181/catalog",
-		"https://proxy/lake/api/catalog": "https://proxy/lake/api/catalog",
-		"https://proxy/lake/":            "https://proxy/lake",
+	for endpoint, want := range map[string][2]string{
+		"http://lk:8181":                 {"http://lk:8181/catalog", "http://lk:8181"},
+		"http://lk:8181/":                {"http://lk:8181/catalog", "http://lk:8181"},
+		"http://lk:8181/catalog":         {"http://lk:8181/catalog"},
+		"http://lk:8181/catalog/":        {"http://lk:8181/catalog"},
+		"https://proxy/lake/api/catalog": {"https://proxy/lake/api/catalog"},
+		"https://proxy/lake/":            {"https://proxy/lake"},
 	} {
-		assert.Equal(t, want, lakekeeperURI(in), in)
+		server := coldFrontNode()
+		server.LakekeeperEndpoint = endpoint
+		s := onServer(Source{DSN: "host=db"}, server)
+		c := mustLoad(t, s)
+		assert.Equal(t, want, [2]string{string(c.Catalog.URI), c.FallbackCatalogURI()}, endpoint)
+
+		s.Flags = map[string]string{"catalog.uri": "http://other:8181"}
+		assert.Empty(t, mustLoad(t, s).FallbackCatalogURI(), "the operator has chosen the address")
 	}
 }
 

@@ -33,6 +33,9 @@ type Discovery struct {
 	searched         []string // Paths that were tried.
 	skippedPyIceberg bool     // A file was given without --catalog.
 	fromColdFront    bool     // The catalog is that of a ColdFront server.
+
+	isColdFrontCommand bool   // see Config.IsColdFrontCommand
+	fallbackURI        string // see Config.FallbackCatalogURI
 }
 
 // String returns the sources as a phrase.

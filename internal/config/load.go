@@ -43,10 +43,10 @@ type Source struct {
 	// ReadDir lists the directories that are searched for compactor.yaml; nil means os.ReadDir.
 	ReadDir func(string) ([]os.DirEntry, error)
 
-	// DSN is the value of --dsn. It sets claim.postgres and implies RequireColdFront. It may contain a
+	// DSN is the value of --dsn. It sets claim.postgres and selects ColdFront's catalog. It may contain a
 	// password, as it may for ColdFront's programs.
 	DSN string
-	// RequireColdFront takes the catalog from ColdFront instead of searching for one.
+	// RequireColdFront is set by ColdFront's command line, which takes the catalog from ColdFront even without a DSN.
 	RequireColdFront bool
 	// ReadColdFront reads a server's ColdFront settings. Nil means that no server is read.
 	ReadColdFront func(DSN) (ColdFrontServer, error)

@@ -37,6 +37,21 @@ func (o Origin) flagName() string {
 	return "--" + o.Name
 }
 
+// Setting returns the flag, variable or table property as its user writes it, or the position in the file. It returns ""
+// for a default.
+func (o Origin) Setting() string {
+	switch o.Kind {
+	case FromDefault:
+		return ""
+	case FromFlag:
+		return o.flagName()
+	case FromEnvironment, FromTableProperty:
+		return o.Name
+	default:
+		return o.String()
+	}
+}
+
 // String returns a description such as "flag --claim-mode", "environment COMPACTOR_CLAIM_MODE",
 // "file compactor.yaml:12", "table property gc.enabled" or "default".
 func (o Origin) String() string {

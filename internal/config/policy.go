@@ -44,8 +44,13 @@ func (c *Config) PolicyFor(table string, props map[string]string) Policy {
 
 // IsSet reports whether a key of a table's policy, such as "expire.use_trash", has another source than its built-in default.
 func (c *Config) IsSet(table string, props map[string]string, key string) bool {
+	return c.OriginFor(table, props, key).Kind != FromDefault
+}
+
+// OriginFor returns the source of a key of a table's policy, such as "expire.use_trash".
+func (c *Config) OriginFor(table string, props map[string]string, key string) Origin {
 	_, origins, _ := c.resolve(table, props)
-	return origins[key].Kind != FromDefault
+	return origins[key]
 }
 
 // SetForTable describes the table property or tables entry that decides a key of a table's policy, or returns "".
@@ -116,7 +121,7 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 			o = Origin{} // A variable applies to the whole catalog, so it yields like any default.
 		case o.Kind == FromFlag && enablesStep(&p, k.name):
 			o = Origin{Name: "from " + o.String()} // A table can opt out of the step.
-		case o.Kind == FromFlag, o.Kind == FromServer: // ColdFront fixes its settings.
+		case o.Kind == FromFlag:
 			delete(owner.Set, k.name)
 			invalid = slices.DeleteFunc(invalid, func(v Violation) bool { return v.Key == k.name })
 		}

@@ -169,6 +169,21 @@ func (p *Plan) SortedBy() string {
 	return strings.Join(slices.Sorted(maps.Keys(orders)), " or ")
 }
 
+// CountSortedPartitions returns the number of partitions in which the groups rewrite all data files in a declared
+// order. It is 0 if the plan skipped manifests.
+func (p *Plan) CountSortedPartitions() (n int) {
+	if len(p.Groups) == 0 || len(p.Request.Sorting.Keys) == 0 || p.Snapshot.IsPartial() {
+		return 0
+	}
+
+	isRewritten := entriesOf(p.Groups)
+	for _, data := range p.Snapshot.ByPartition() {
+		isLoaded := !p.Snapshot.IsBatch() || len(data) >= p.Snapshot.CountInPartition(data[0])
+		n += boolToInt(isLoaded && !slices.ContainsFunc(data, func(e *snapshot.Entry) bool { return !isRewritten[e] }))
+	}
+	return n
+}
+
 // Overlap measures how much the key ranges of the snapshot's data files overlap, in the declared sort or clustering
 // order. It returns nil if there is no such order, or if only a part of the table was loaded.
 func (p *Plan) Overlap(tbl *table.Table) *sortorder.Overlap {

@@ -9,6 +9,12 @@ type TableSize struct {
 	PrunedFiles int `json:"pruned_files,omitempty"` // further data files, in manifests that a condition ruled out
 }
 
+// Target is the target file size of a compaction.
+type Target struct {
+	Bytes   int64
+	Setting string // the flag, table property or other setting that chose it; empty for the default
+}
+
 // Change counts the inputs and outputs of a rewrite.
 type Change struct {
 	FilesIn     int   `json:"files_in"`

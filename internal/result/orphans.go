@@ -30,9 +30,10 @@ type Orphans struct {
 	Files           []OrphanFile   `json:"files,omitempty"`              // the first 10,000 planned deletes, in order; set only in a dry run
 	NextSearch      time.Time      `json:"next_search,omitzero"`         // set if a scheduled run did not search, because an earlier one has
 
-	Usage     *Usage `json:"-"` // nil unless it was requested and the listing is complete
-	DryRun    bool   `json:"-"`
-	UploadErr error  `json:"-"` // why abandoned multipart uploads may remain
+	MinAge    time.Duration `json:"-"` // files that are younger were kept
+	Usage     *Usage        `json:"-"` // nil unless it was requested and the listing is complete
+	DryRun    bool          `json:"-"`
+	UploadErr error         `json:"-"` // why abandoned multipart uploads may remain
 }
 
 // Usage assigns every byte that a listing of a table's location has found to one kind of file.

@@ -74,6 +74,10 @@ type Step struct {
 	// Detail quotes a lower layer, such as the planner or an error, for the codes that mention it.
 	Detail string `json:"-"`
 	Limits Limits `json:"-"`
+	// Target is set by a compaction.
+	Target Target `json:"-"`
+	// PartitionsSorted counts the partitions in which a compaction has planned to sort all data files.
+	PartitionsSorted int `json:"-"`
 	// WasDeferred reports whether the step stopped at the time limit, even if it has completed some rounds.
 	WasDeferred bool `json:"-"`
 	// Distribution is set by a distributed compaction.

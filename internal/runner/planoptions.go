@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"compactor/internal/config"
+	"compactor/internal/iceberg/property"
 	"compactor/internal/planner"
 )
 
@@ -35,6 +36,12 @@ func (t Target) PlanOptions() planner.Options {
 		ClusterBy:                p.ClusterBy,
 		Memory:                   t.Memory,
 		Reserved:                 ReservedMemory(t.Runner.Budget.ParallelGroups),
+	}
+
+	// ColdFront's compactor applies every delete, except in a table that it keeps sorted.
+	isUnsorted := t.Table.Properties()[property.ColdFrontSortKey] == ""
+	if t.Runner.Config.IsColdFrontCommand() && isUnsorted && !t.IsSet("compact.delete_file_threshold") {
+		o.DeleteFileThreshold = 1
 	}
 
 	// By default, files are rewritten only if that lowers the scan cost enough. That does not apply if the user has

@@ -160,6 +160,11 @@ func (t Target) IsSet(key string) bool {
 	return t.Runner.Config.IsSet(policyName(t.Table.Identifier()), t.Table.Properties(), key)
 }
 
+// OriginOf returns the source of a key of the policy.
+func (t Target) OriginOf(key string) config.Origin {
+	return t.Runner.Config.OriginFor(policyName(t.Table.Identifier()), t.Table.Properties(), key)
+}
+
 // ShortenedRetention returns a note for the report about each setting of the named step, such as expire.older_than,
 // with which t.Policy retains less than the table's properties ask for.
 func (t Target) ShortenedRetention(step string) []string {

@@ -199,6 +199,7 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 		rep, err = distributed.Remote(ctx, o, t.Table, callerWorkers(op.Remote))
 	}
 
+	rep.Target = result.Target{Bytes: o.Compact.Plan.TargetFileSize, Setting: t.OriginOf("compact.target_file_size").Setting()}
 	if rep.ActiveFiles > 0 && hidesIdlePartitions(t) {
 		rep.NeglectedFiles = rep.ActiveFiles
 		rep.Notes = append(rep.Notes, report.NeverIdle(rep.ActiveFiles, t.Policy.Compact.MinPartitionIdle.String(), maxSnapshotAge(t).String()))

@@ -155,6 +155,9 @@ func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 	}
 
 	rep, err := orphans.Run(ctx, commitConfig(t), t.Table, runner.Hooked(t.Runner, o))
+	if rep.Orphans != nil {
+		rep.Orphans.MinAge = o.OlderThan
+	}
 	rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepOrphans)...)
 	return explained(t, rep, err)
 }

@@ -34,6 +34,7 @@ type Tally struct {
 	earlierSkipped                []planner.Skip
 	earlierHeldBack               planner.HeldBack
 	earlierActiveFiles            int
+	earlierPartitionsSorted       int
 
 	// overlap measures how much the table's files overlap, for the report. It is updated after each commit, and is nil
 	// if overlap is not measured.
@@ -93,6 +94,7 @@ func (t *Tally) startBatch() {
 	t.earlierSkipped = t.rep.Skipped
 	t.earlierHeldBack = t.rep.HeldBack
 	t.earlierActiveFiles = t.rep.ActiveFiles
+	t.earlierPartitionsSorted = t.rep.PartitionsSorted
 }
 
 // hasCommittedBatch reports whether the step has made a commit since it began to work on the current part (batch) of
@@ -106,6 +108,7 @@ func (t *Tally) setPlan(tbl *table.Table, plan *planner.Plan, skipped []planner.
 	rep := t.rep
 	rep.Groups = t.earlierGroups + len(plan.Groups)
 	rep.SortedBy = plan.SortedBy()
+	rep.PartitionsSorted = t.earlierPartitionsSorted + plan.CountSortedPartitions()
 	rep.UsesVectors = tbl.Metadata().Version() >= 3
 	if plan.Snapshot != nil {
 		rep.ManifestsSkipped = plan.Snapshot.CountUnread()

@@ -82,8 +82,8 @@ var expireGuards = []guard{
 	{
 		name:        "a default does not shorten a table's own retention",
 		file:        "internal/config/policy.go",
-		snippet:     "o.Kind == FromFlag, o.Kind == FromServer:",
-		replacement: "o.Kind == FromFlag, o.Kind == FromServer, o.Kind == FromFile:",
+		snippet:     "case o.Kind == FromFlag:",
+		replacement: "case o.Kind == FromFlag, o.Kind == FromFile:",
 		test:        "TestPolicy_DefaultsKeepOwnersRetention",
 	},
 	{

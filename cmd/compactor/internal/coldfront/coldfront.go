@@ -43,7 +43,7 @@ func Flags() []cli.Flag {
 	const category = "Flags:"
 	flags := []cli.Flag{
 		&cli.StringFlag{Name: tableFlag, Usage: "maintain `[SCHEMA.]NAME`; a bare name is in schema public, and the schema is the Iceberg namespace", Category: category},
-		&cli.IntFlag{Name: targetFlag, Usage: "write files of about `N` MiB", DefaultText: "512", Category: category},
+		&cli.IntFlag{Name: targetFlag, Usage: "write files of about `N` MiB", DefaultText: "the table's write.target-file-size-bytes, or 512", Category: category},
 		&cli.BoolFlag{Name: expireFlag, Usage: "expire old snapshots and move their files to the trash", Category: category},
 		&cli.BoolFlag{Name: keepFlag, Usage: "with --expire-snapshots, expire metadata only and leave the files to --orphans", Category: category},
 		&cli.BoolFlag{Name: orphansFlag, Usage: "move the files that no snapshot references to the trash", Category: category},
@@ -172,7 +172,7 @@ func Run(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	if raw == nil {
 		return nil, err
 	}
-	return doc, errors.Join(err, report.WriteColdFront(redact.Writer(env.Stderr), raw.Tables[0]))
+	return doc, errors.Join(err, report.WriteColdFront(redact.Writer(env.Stderr), raw.Tables[0], raw.DryRun))
 }
 
 // skippedOnlyForSortKey reports whether the table's only problem was an unsupported sort key.

@@ -5,6 +5,7 @@ package session
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime/debug"
 	"time"
 
@@ -134,11 +135,25 @@ func OpenWithCatalog(c *cli.Context, env cmdline.Env, opts Options) (*Session, e
 // OpenCatalog connects to the catalog. o is the result of CatalogOptions, which the caller may have changed.
 func (s *Session) OpenCatalog(ctx context.Context, o catalog.Options) error {
 	cat, err := registry.Open(ctx, o)
+	if fallback := s.Config.FallbackCatalogURI(); fallback != "" && mayHaveWrongPath(ctx, err) {
+		first := err
+		o.Catalog.URI = fallback
+		if cat, err = registry.Open(ctx, o); err != nil {
+			return s.withConfigSource(fmt.Errorf("%w; %w", first, err))
+		}
+		s.Config.Catalog.URI = config.URL(fallback)
+	}
 	if err != nil {
 		return s.withConfigSource(err)
 	}
 	s.Runner.Catalog = cat
 	return nil
+}
+
+// mayHaveWrongPath reports whether a catalog that failed to open with err may be at another path of the same server.
+// Servers reject an unknown path with various statuses, and the first request can be for a token.
+func mayHaveWrongPath(ctx context.Context, err error) bool {
+	return err != nil && ctx.Err() == nil && !store.CannotConnect(err) && !errors.Is(err, context.DeadlineExceeded)
 }
 
 // Maintainer returns the public API with the session's settings and connections.
