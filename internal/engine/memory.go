@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/apache/iceberg-go/table"
@@ -60,7 +61,7 @@ type groupMemory struct {
 	fragments int64
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // for the inputs of the output row group being assembled
-	page      int64 // the largest input page that can be decoded, by its uncompressed size
+	page      int64 // the largest input page that can be decoded, by its size in memory
 	reader    int64 // for all loaded inputs together
 	sort      int64 // for the sorter; 0 if the group is not sorted
 	total     int64 // what the group has reserved
@@ -96,6 +97,16 @@ func largestRowGroup(g planner.Group) (largest int64) {
 // amount.
 func (r *Rewriter) maxGroupMemory() int64 {
 	return cmp.Or(r.opts.Memory, retryMemoryFactor*defaultGroupMemory) * planner.LivePercent / 100
+}
+
+// withMemoryAdvice adds the remedy to an error about a lack of memory. For a page, it includes the least Options.Memory
+// with which a group admits that page.
+func withMemoryAdvice(err error) error {
+	if page, ok := errors.AsType[*column.PageSizeError](err); ok {
+		needed := planner.WithGCHeadroom(column.PageCopies * page.Bytes)
+		err = fmt.Errorf("%w, which needs %d MiB of memory", err, needed>>20+1)
+	}
+	return fmt.Errorf("%w; raise --memory", err)
 }
 
 // reserveGroupMemory waits for the memory to rewrite g, and divides it among the stages of the rewrite. least is the

@@ -264,7 +264,7 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 				Msg("group starts again with more memory, so fewer groups run concurrently")
 			continue
 		case rule == splice.RuleTooManyRuns, rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0:
-			return fmt.Errorf("%w; raise --memory", err)
+			return withMemoryAdvice(err)
 		}
 		if err := r.skipUnusable(ctx, src, res, err); err != nil {
 			return err

@@ -20,3 +20,6 @@ func ParquetListItems(n int, isLarge bool) int {
 	}
 	return n
 }
+
+// ParquetRowValues bounds the values and nulls that the lists of one row have in a page. A few bytes can declare billions.
+func ParquetRowValues() Limit { return Limit{Name: "Parquet row values", Max: 1 << 24, Unit: "values"} }

@@ -17,10 +17,6 @@ const (
 // MaxPageBytes is the default limit for the uncompressed size of a page.
 const MaxPageBytes = 64 << 20
 
-// maxPageValues limits a page's value count, because a few RLE bytes can declare any number of
-// levels.
-const maxPageValues = 1 << 24
-
 // maxMovedPageBytes limits a moved page, so that its size with the header fits in an offset index.
 const maxMovedPageBytes = 1 << 30
 
@@ -198,9 +194,6 @@ func checkDictionaryPage(p *Page) error {
 func checkDataPage(p *Page, desc ColumnDescriptor, hasDictionary bool) error {
 	if p.NumValues() < 0 {
 		return fmt.Errorf("%w: negative page value count %d", ErrCorrupt, p.NumValues())
-	}
-	if p.NumValues() > maxPageValues {
-		return &UnsupportedError{Rule: RulePageTooLarge, Detail: fmt.Sprintf("%d values", p.NumValues())}
 	}
 
 	if d := p.Header.Data; d != nil {

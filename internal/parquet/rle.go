@@ -19,27 +19,8 @@ func BitWidth(maxValue uint32) uint { return uint(bits.Len32(maxValue)) }
 // trailing bytes and fails if b has fewer values. It never allocates for more than n values, and
 // returns dst even on error.
 func DecodeRLE(dst []uint32, b []byte, width uint, n int) ([]uint32, error) {
-	if width > maxRLEWidth || n < 0 {
-		return dst, fmt.Errorf("%w: invalid RLE value count %d or bit width %d", ErrCorrupt, n, width)
-	}
-	if width == 0 {
-		return appendRepeated(dst, 0, n), nil
-	}
-
-	for n > 0 {
-		r, rest, err := nextRun(b, width, n)
-		if err != nil {
-			return dst, err
-		}
-		if r.packed == nil {
-			dst = appendRepeated(dst, r.value, r.n)
-		} else {
-			dst = unpackRLE(dst, r.packed, width, r.n)
-		}
-		n -= r.n
-		b = rest
-	}
-	return dst, nil
+	r := NewRLEReader(b, width, n)
+	return r.Append(dst, n)
 }
 
 // rleRun is an RLE or bit-packed run of n values.
@@ -122,47 +103,14 @@ func appendRepeated(dst []uint32, v uint32, n int) []uint32 {
 // CountRLE returns how many of the n encoded values equal want, and the first value. It does not
 // expand RLE runs.
 func CountRLE(b []byte, width uint, n int, want uint32) (equal int, first uint32, err error) {
-	if width == 0 && want == 0 {
-		return n, 0, nil
-	}
-
-	var scratch [256]uint32
-	for remaining := n; remaining > 0 && width > 0; {
-		r, rest, err := nextRun(b, width, remaining)
-		if err != nil {
+	r := NewRLEReader(b, width, n)
+	if n > 0 {
+		if first, err = r.Peek(); err != nil {
 			return 0, 0, err
 		}
-		if r.packed == nil && r.value == want {
-			equal += r.n
-		}
-		value := r.value
-		for start := 0; r.packed != nil && start < r.n; start += len(scratch) {
-			// Groups of eight values are byte-aligned.
-			values := unpackRLE(scratch[:0], r.packed[start/8*int(width):], width, min(r.n-start, len(scratch)))
-			for _, v := range values {
-				if v == want {
-					equal++
-				}
-			}
-			if start == 0 {
-				value = values[0]
-			}
-		}
-
-		if remaining == n {
-			first = value
-		}
-		remaining -= r.n
-		b = rest
 	}
-	return equal, first, nil
-}
-
-// IsConstantRLE reports whether b starts with a single RLE run of at least n copies of v. The
-// values may all equal v even if it returns false.
-func IsConstantRLE(b []byte, width uint, n int, v uint32) bool {
-	r, _, err := nextRun(b, width, n)
-	return err == nil && width > 0 && r.packed == nil && r.n == n && r.value == v
+	equal, err = r.Count(n, want)
+	return equal, first, err
 }
 
 const (

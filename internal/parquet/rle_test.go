@@ -170,17 +170,6 @@ func FuzzDecodeRLE(f *testing.F) {
 	})
 }
 
-func TestIsConstantRLE(t *testing.T) {
-	run := AppendRLERun(nil, 3, 2, 100)
-	assert.True(t, IsConstantRLE(run, 2, 100, 3))
-	assert.True(t, IsConstantRLE(run, 2, 99, 3), "the run length may include padding")
-	assert.False(t, IsConstantRLE(run, 2, 101, 3), "the run ends early")
-	assert.False(t, IsConstantRLE(run, 2, 100, 2), "different value")
-	assert.False(t, IsConstantRLE(run[:1], 2, 100, 3), "truncated run")
-	assert.False(t, IsConstantRLE(EncodeRLE(nil, []uint32{3, 1, 3}, 2), 2, 3, 3), "packed")
-	assert.False(t, IsConstantRLE(nil, 2, 1, 3))
-}
-
 func TestEncodeRLE_ZeroesPadding(t *testing.T) {
 	for width := uint(1); width <= maxRLEWidth; width++ {
 		for n := 1; n < 8; n++ {

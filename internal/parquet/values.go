@@ -38,23 +38,43 @@ func (c *ValueCodec) Decode(encoded []byte, e Encoding, desc ColumnDescriptor, n
 	return c.out, err
 }
 
+// BytesPerDecodedValue returns the memory that ValueCodec.Decode needs for each value, however few bytes encode it. It
+// is 0 for an encoding whose decoded size follows from the size of the page.
+func BytesPerDecodedValue(e Encoding, desc ColumnDescriptor) int64 {
+	const numberBytes = 8
+	switch {
+	case desc.Type == Boolean:
+		return 1
+	case e == DeltaBinaryPacked:
+		return numberBytes + int64(desc.Width())
+	case e == DeltaLengthByteArray, e == DeltaByteArray:
+		return 2*numberBytes + plainLengthBytes
+	default:
+		return 0
+	}
+}
+
 func (c *ValueCodec) decodeBooleans(encoded []byte, e Encoding, n int) (err error) {
+	var bits RLEReader
 	switch {
 	case e == RLE:
 		if encoded, _, err = CutLengthPrefixed(encoded); err != nil {
 			return err
 		}
-		if c.booleans, err = DecodeRLE(c.booleans[:0], encoded, 1, n); err != nil {
-			return err
-		}
-	case len(encoded) == (n+7)/8:
-		c.booleans = unpackRLE(c.booleans[:0], encoded, 1, n)
+		bits = NewRLEReader(encoded, 1, n)
+	case len(encoded) == (n+7)/8: // PLAIN is one bit-packed run without a header.
+		bits = RLEReader{width: 1, unread: n, run: rleRun{n: n, packed: encoded}}
 	default:
 		return fmt.Errorf("%w: boolean count %d does not match data size %d", ErrCorrupt, n, len(encoded))
 	}
 
-	for _, v := range c.booleans {
-		c.out = append(c.out, byte(v))
+	for bits.Len() > 0 {
+		if c.booleans, err = bits.Append(c.booleans[:0], min(bits.Len(), maxPackedValues)); err != nil {
+			return err
+		}
+		for _, v := range c.booleans {
+			c.out = append(c.out, byte(v))
+		}
 	}
 	return nil
 }

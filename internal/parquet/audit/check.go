@@ -172,7 +172,7 @@ func (c *fileCheck) newChunkCheck(f *File, g *rowGroup, leaf *node) *chunkCheck 
 	})
 }
 
-// checkChunk decodes a chunk, compares it with its metadata, and calls visit for each page.
+// checkChunk decodes a chunk, compares it with its metadata, and calls visit for each batch of its pages.
 func (c *fileCheck) checkChunk(ctx context.Context, f *File, g *rowGroup, leaf *node, visit func(*page)) error {
 	chunk := c.newChunkCheck(f, g, leaf)
 	if err := chunk.readIndexes(f); err != nil {
@@ -182,8 +182,8 @@ func (c *fileCheck) checkChunk(ctx context.Context, f *File, g *rowGroup, leaf *
 	column := &c.columns[leaf.leaf]
 	err := f.forEachPage(ctx, g, leaf, nil, func(p *page) {
 		z := &p.chunk.summarizer
-		chunk.addPage(p, z.summarize(leaf.kind, p), z.used)
-		if !p.hasValidHeader(leaf) {
+		chunk.addBatch(p, z.summarize(leaf.kind, p), z.used)
+		if p.isLastBatch() && !p.hasValidHeader() {
 			c.add(Mismatch{Subject: Format, Detail: "page header in column " + leaf.path})
 		}
 		for _, partition := range column.partitions {

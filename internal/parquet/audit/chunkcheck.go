@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"bytes"
 	"errors"
 	"math"
 	"slices"
@@ -34,6 +33,7 @@ type chunkCheck struct {
 	bloom       bloom.SplitBlockFilter
 
 	pages     int
+	page      summary // of the batches of the current page
 	summary   summary
 	fellBack  bool // a page does not use the dictionary
 	isIndexed bool // a page does
@@ -106,14 +106,35 @@ func (f *File) readBloomFilter(offset int64) (bloom.SplitBlockFilter, error) {
 	return bloom.MakeSplitBlockFilter(bitset), err
 }
 
-// addPage checks a page, whose distinct values are at the positions in used.
-func (c *chunkCheck) addPage(p *page, s summary, used []int32) {
+// addBatch checks a batch of a page, whose distinct values are at the positions in used.
+func (c *chunkCheck) addBatch(p *page, s summary, used []int32) {
 	c.summary.add(c.leaf.kind, s)
 	if p.present > 0 {
 		c.fellBack = c.fellBack || !p.isIndexed
 		c.isIndexed = c.isIndexed || p.isIndexed
 	}
 
+	// Readers do not look up NaNs.
+	isMissing := func(i int32) bool {
+		isNaN := c.leaf.kind == floats && isNaNKey(p.values.numbers[i])
+		return !isNaN && !c.bloom.Check(xxhash.Sum64(p.values.plain(int(i))))
+	}
+	if len(c.bloom) > 0 && c.leaf.Type.V != format.Boolean && slices.ContainsFunc(used, isMissing) {
+		c.mismatch("Bloom filter")
+	}
+
+	if p.batchLen() < p.entries() {
+		c.page.add(c.leaf.kind, s)
+		s = c.page
+	}
+	if p.isLastBatch() {
+		c.finishPage(p, s)
+		c.page = summary{}
+	}
+}
+
+// finishPage checks what describes a whole page, given the summary of all its batches.
+func (c *chunkCheck) finishPage(p *page, s summary) {
 	header := &p.DataPageHeader.V.Statistics
 	if p.Type == format.DataPageV2 {
 		header = &p.DataPageHeaderV2.V.Statistics
@@ -126,15 +147,6 @@ func (c *chunkCheck) addPage(p *page, s summary, used []int32) {
 	}
 	if c.offsetIndex != nil && !c.offsetIndexLocates(p) {
 		c.mismatch("offset index")
-	}
-
-	// Readers do not look up NaNs.
-	isMissing := func(i int32) bool {
-		isNaN := c.leaf.kind == floats && isNaNKey(p.values.numbers[i])
-		return !isNaN && !c.bloom.Check(xxhash.Sum64(p.values.plain(int(i))))
-	}
-	if len(c.bloom) > 0 && c.leaf.Type.V != format.Boolean && slices.ContainsFunc(used, isMissing) {
-		c.mismatch("Bloom filter")
 	}
 	c.pages++
 }
@@ -165,14 +177,11 @@ func (c *chunkCheck) javaBoundsAdmit() bool {
 	return c.isBound(s.Min, c.summary.min, -1) && c.isBound(s.Max, c.summary.max, 1)
 }
 
-// hasValidHeader checks the counts of a version 2 page that decoding does not need.
-func (p *page) hasValidHeader(leaf *node) bool {
+// hasValidHeader checks the counts of a version 2 page that decoding does not need. p must be at its last batch.
+func (p *page) hasValidHeader() bool {
 	h := &p.DataPageHeaderV2.V
-	rows := p.entries()
-	if leaf.rep > 0 {
-		rows = bytes.Count(p.rep, []byte{0})
-	}
-	return p.Type != format.DataPageV2 || (int(h.NumRows) == rows && h.NumNulls >= 0 && h.NumNulls <= h.NumValues)
+	rows := p.chunk.rows - p.firstRow
+	return p.Type != format.DataPageV2 || (int64(h.NumRows) == rows && h.NumNulls >= 0 && h.NumNulls <= h.NumValues)
 }
 
 // claimsDictionaryOnly reports whether a reader would filter the chunk by its dictionary alone.
@@ -266,7 +275,6 @@ func (c *chunkCheck) hasBoundaryOrder() bool {
 
 func (c *chunkCheck) offsetIndexLocates(p *page) bool {
 	locations := c.offsetIndex.PageLocations
-	startsRow := len(p.rep) == 0 || bytes.HasPrefix(p.rep, []byte{0})
 	want := format.PageLocation{Offset: p.offset, CompressedPageSize: int32(p.size), FirstRowIndex: p.firstRow}
-	return c.pages < len(locations) && locations[c.pages] == want && startsRow
+	return c.pages < len(locations) && locations[c.pages] == want && p.startsRow
 }

@@ -36,7 +36,7 @@ func (c *cursor) advance() error {
 
 // settle moves to the next page if necessary, and sets the levels.
 func (c *cursor) settle() (err error) {
-	for c.rep, c.def = 0, 0; c.page == nil || c.entry == c.page.entries(); c.entry, c.present = 0, 0 {
+	for c.rep, c.def = 0, 0; c.page == nil || c.entry == c.page.batchLen(); c.entry, c.present = 0, 0 {
 		if c.page, err = c.reader.next(); c.page == nil {
 			return err
 		}

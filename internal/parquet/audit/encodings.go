@@ -7,7 +7,6 @@ import (
 	"github.com/parquet-go/bitpack/unsafecast"
 	"github.com/parquet-go/parquet-go/encoding/bytestreamsplit"
 	"github.com/parquet-go/parquet-go/encoding/delta"
-	"github.com/parquet-go/parquet-go/encoding/rle"
 	"github.com/parquet-go/parquet-go/format"
 )
 
@@ -17,47 +16,88 @@ const maxExpandedBytes = 256 << 20
 // valueDecoder decodes the values of one column. It reuses its memory for each page.
 type valueDecoder struct {
 	leaf   *node
-	values values
+	values values // the last result of next
+
+	// data and ends have the values of the open page that next has not returned. PLAIN byte arrays have no ends yet.
+	data []byte
+	ends []uint32
 
 	buffer            []byte
+	endsBuffer        []uint32
 	prefixes, lengths []int64
 	last              []byte // Before version 1.8, parquet-mr continued prefixes across pages (PARQUET-246).
 }
 
-// decode returns the n values in src. Like query engines, it ignores padding after them.
-func (d *valueDecoder) decode(e format.Encoding, src []byte, n int) (_ *values, err error) {
-	v, t := &d.values, d.leaf.Type.V
-	v.count = n
-	v.width = d.leaf.width()
-	v.gap = 0
-	v.ends = append(v.ends[:0], 0)
+// bytesPerOpenValue returns the memory that valueDecoder.open needs for each value, however few bytes encode it.
+func bytesPerOpenValue(leaf *node, e format.Encoding) int64 {
+	switch {
+	case leaf.Type.V == format.Boolean:
+		return 1
+	case e == format.DeltaBinaryPacked, e == format.DeltaLengthByteArray, e == format.DeltaByteArray:
+		return entryBytes
+	default:
+		return 0
+	}
+}
+
+// decode returns the n values in src.
+func (d *valueDecoder) decode(e format.Encoding, src []byte, n int) (*values, error) {
+	if err := d.open(e, src, n); err != nil {
+		return nil, err
+	}
+	return d.next(n)
+}
+
+// open prepares the n values in src for next. Like query engines, it ignores padding after them.
+func (d *valueDecoder) open(e format.Encoding, src []byte, n int) (err error) {
+	t := d.leaf.Type.V
+	width := d.leaf.width()
+	d.data = nil
+	d.ends = nil
 
 	switch isBytes := t == format.ByteArray || t == format.FixedLenByteArray; {
 	case n == 0:
 	case t == format.Boolean && (e == format.Plain || e == format.RLE):
-		err = d.decodeBooleans(e, src)
-	case e == format.Plain && t == format.ByteArray:
-		err = d.splitByteArrays(src)
+		err = d.decodeBooleans(e, src, n)
 	case e == format.Plain:
-		v.data = src
+		d.data = src
 	case e == format.DeltaBinaryPacked && (t == format.Int32 || t == format.Int64):
-		err = d.decodeDeltaIntegers(src)
+		err = d.decodeDeltaIntegers(src, n)
 	case isBytes && (e == format.DeltaByteArray || e == format.DeltaLengthByteArray):
-		err = d.decodeDeltaByteArrays(src, e == format.DeltaByteArray)
-	case e == format.ByteStreamSplit && v.width > 0 && len(src) == n*v.width:
-		d.buffer, err = new(bytestreamsplit.Encoding).DecodeFixedLenByteArray(d.buffer, src, v.width)
-		v.data = d.buffer
+		err = d.decodeDeltaByteArrays(src, e == format.DeltaByteArray, n)
+	case e == format.ByteStreamSplit && width > 0 && len(src) == n*width:
+		d.buffer, err = new(bytestreamsplit.Encoding).DecodeFixedLenByteArray(d.buffer, src, width)
+		d.data = d.buffer
 	case e == format.ByteStreamSplit:
-		return nil, corruptf("%d bytes for %d values", len(src), n)
+		return corruptf("%d bytes for %d values", len(src), n)
 	default:
-		return nil, unsupportedf("encoding %s for physical type %s", e, t)
+		return unsupportedf("encoding %s for physical type %s", e, t)
 	}
 
-	if err != nil {
-		return nil, err //nolint:wrapcheck // The input of the library has the only size that it checks.
+	if err == nil && len(d.data) < n*width {
+		return errShortPage
 	}
-	if len(v.data) < n*v.width {
-		return nil, errShortPage
+	return err //nolint:wrapcheck // The input of the library has the only size that it checks.
+}
+
+// next returns the next n values of the open page. They are valid until the next call.
+func (d *valueDecoder) next(n int) (*values, error) {
+	v := &d.values
+	v.count = n
+	v.width = d.leaf.width()
+	v.data = d.data
+	v.gap = 0
+
+	switch {
+	case v.width > 0:
+		d.data = d.data[n*v.width:]
+	case d.ends != nil:
+		v.ends = d.ends[:n+1]
+		d.ends = d.ends[n:]
+	default:
+		if err := d.splitByteArrays(); err != nil {
+			return nil, err
+		}
 	}
 	v.computeNumbers(d.leaf)
 	return v, nil
@@ -74,15 +114,17 @@ func cutPrefixed(src []byte) (section, rest []byte, err error) {
 	return src[4:end], src[end:], nil
 }
 
-func (d *valueDecoder) splitByteArrays(src []byte) error {
+// splitByteArrays finds the ends of the values, which are the leading PLAIN byte arrays of data.
+func (d *valueDecoder) splitByteArrays() error {
 	v := &d.values
-	v.data = src
+	src := d.data
 	v.gap = 4
 	if v.count > len(src)/4 {
 		return errShortPage
 	}
 
-	v.ends = resize(v.ends, v.count+1)
+	d.endsBuffer = resize(d.endsBuffer, v.count+1)
+	v.ends = d.endsBuffer
 	v.ends[0] = 0
 	ends := v.ends[1:]
 	end := 0
@@ -96,15 +138,16 @@ func (d *valueDecoder) splitByteArrays(src []byte) error {
 	if end > len(src) {
 		return errShortPage
 	}
+	d.data = src[end:]
 	return nil
 }
 
-func (d *valueDecoder) decodeBooleans(e format.Encoding, src []byte) (err error) {
-	n := d.values.count
+func (d *valueDecoder) decodeBooleans(e format.Encoding, src []byte, n int) (err error) {
 	switch {
 	case e == format.RLE:
 		if src, _, err = cutPrefixed(src); err == nil {
-			d.buffer, err = decodeLevels(d.buffer, src, 1, n)
+			booleans := newLevelReader(src, 1, n)
+			d.buffer, err = booleans.read(d.buffer, n)
 		}
 	case 8*len(src) < n:
 		err = errShortPage
@@ -114,38 +157,38 @@ func (d *valueDecoder) decodeBooleans(e format.Encoding, src []byte) (err error)
 			d.buffer[i] = src[i/8] >> (i % 8) & 1
 		}
 	}
-	d.values.data = d.buffer
+	d.data = d.buffer
 	return err
 }
 
-func (d *valueDecoder) decodeDeltaIntegers(src []byte) (err error) {
-	v := &d.values
-	if d.lengths, _, err = decodeDelta(d.lengths, src, v.count); err != nil {
+func (d *valueDecoder) decodeDeltaIntegers(src []byte, n int) (err error) {
+	if d.lengths, _, err = decodeDelta(d.lengths, src, n); err != nil {
 		return err
 	}
-	v.data = unsafecast.Slice[byte](d.lengths)
-	if v.width == 4 {
+	d.data = unsafecast.Slice[byte](d.lengths)
+	if d.leaf.width() == 4 {
 		d.buffer = d.buffer[:0]
 		for _, number := range d.lengths {
 			d.buffer = binary.LittleEndian.AppendUint32(d.buffer, uint32(number))
 		}
-		v.data = d.buffer
+		d.data = d.buffer
 	}
 	return nil
 }
 
-func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err error) {
-	v := &d.values
+func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool, n int) (err error) {
 	if hasPrefixes {
-		if d.prefixes, src, err = decodeDelta(d.prefixes, src, v.count); err != nil {
+		if d.prefixes, src, err = decodeDelta(d.prefixes, src, n); err != nil {
 			return err
 		}
 	}
-	if d.lengths, src, err = decodeDelta(d.lengths, src, v.count); err != nil {
+	if d.lengths, src, err = decodeDelta(d.lengths, src, n); err != nil {
 		return err
 	}
 
+	width := d.leaf.width()
 	out := d.buffer[:0]
+	d.endsBuffer = append(d.endsBuffer[:0], 0)
 	previous := d.last
 	limit := max(maxExpandedBytes, 2*len(src))
 	for i, length := range d.lengths {
@@ -155,7 +198,7 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 			prefix = int(int32(d.prefixes[i]))
 		}
 		switch {
-		case prefix < 0 || prefix > len(previous) || suffix < 0 || suffix > len(src) || (v.width > 0 && prefix+suffix != v.width):
+		case prefix < 0 || prefix > len(previous) || suffix < 0 || suffix > len(src) || (width > 0 && prefix+suffix != width):
 			return corruptf("invalid prefix length %d or suffix length %d", prefix, suffix)
 		case len(out)+prefix+suffix > limit:
 			return unsupportedf("the values of a page exceed %d bytes", limit)
@@ -165,10 +208,11 @@ func (d *valueDecoder) decodeDeltaByteArrays(src []byte, hasPrefixes bool) (err 
 		out = append(append(out, previous[:prefix]...), src[:suffix]...)
 		src = src[suffix:]
 		previous = out[start:]
-		v.ends = append(v.ends, uint32(len(out)))
+		d.endsBuffer = append(d.endsBuffer, uint32(len(out)))
 	}
 	d.buffer = out
-	v.data = out
+	d.data = out
+	d.ends = d.endsBuffer
 	d.last = append(d.last[:0], previous...)
 	return nil
 }
@@ -223,75 +267,4 @@ func decodeDelta(dst []int64, src []byte, n int) (_ []int64, rest []byte, err er
 		return nil, nil, corruptf("%w", err)
 	}
 	return dst, rest, nil
-}
-
-// decodeLevels decodes n values of the RLE/bit-packing hybrid with a width of up to eight bits.
-func decodeLevels(dst, src []byte, width, n int) (_ []byte, err error) {
-	if src, err = limitRuns(src, width, n); err != nil {
-		return nil, err
-	}
-	if dst, err = (&rle.Encoding{BitWidth: width}).DecodeLevels(dst, src); err != nil {
-		return nil, corruptf("%w", err)
-	}
-	return dst[:n], nil
-}
-
-// decodeIndices decodes n dictionary indices. The first byte is their width.
-func decodeIndices(dst []int32, src []byte, n int) (_ []int32, err error) {
-	if len(src) == 0 || src[0] > 32 {
-		return nil, corruptf("dictionary-encoded page has no valid bit width")
-	}
-	width := int(src[0])
-	if width == 0 { // parquet-go would leave bit-packed runs undefined.
-		dst = resize(dst, n)
-		clear(dst)
-		return dst, nil
-	}
-
-	if src, err = limitRuns(src[1:], width, n); err != nil {
-		return nil, err
-	}
-	if dst, err = (&rle.Encoding{BitWidth: width}).DecodeInt32(dst, src); err != nil {
-		return nil, corruptf("%w", err)
-	}
-	return dst[:n], nil
-}
-
-// limitRuns returns complete runs for n values, and at most seven more. parquet-go decodes every run that
-// it is given, however long, and rejects a last run whose padding is missing.
-func limitRuns(src []byte, width, n int) ([]byte, error) {
-	at := 0
-	for remaining := uint64(n); remaining > 0; {
-		header, size := binary.Uvarint(src[at:])
-		if size <= 0 {
-			return nil, errShortPage
-		}
-
-		// A bit-packed run counts groups of eight values.
-		body := src[at+size:]
-		isPacked := header & 1
-		length := min(header>>1, remaining)
-		count := length
-		bodySize := (width + 7) / 8
-		needed := (width + 7) / 8
-		if isPacked == 1 {
-			length = min(length, (remaining+7)/8)
-			count = min(8*length, remaining)
-			bodySize = int(length) * width
-			needed = (int(count)*width + 7) / 8
-		}
-
-		switch {
-		case length == 0:
-			return nil, corruptf("empty run of levels or indices")
-		case len(body) < needed:
-			return nil, errShortPage
-		case length != header>>1 || len(body) < bodySize:
-			last := binary.AppendUvarint(nil, length<<1|isPacked)
-			return slices.Concat(src[:at], last, body[:needed], make([]byte, bodySize-needed)), nil
-		}
-		at = at + size + bodySize
-		remaining -= count
-	}
-	return src[:at], nil
 }

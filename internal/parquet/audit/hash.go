@@ -126,12 +126,12 @@ func (c *columnHasher) addNull(rep, def uint8) {
 	}
 }
 
-// addPage adds a page of the field's own column, or of a sibling if the file lacks the field.
+// addPage adds a batch of the field's own column, or of a sibling if the file lacks the field.
 func (c *columnHasher) addPage(leaf *node, p *page) {
-	c.makeRoom(p.entries())
+	c.makeRoom(p.batchLen())
 	if c.stored != nil {
 		c.hashValues(p)
-		if leaf.rep == 0 && p.present == p.entries() {
+		if leaf.rep == 0 && p.present == p.batchLen() {
 			c.addFlat(p)
 			return
 		}
@@ -142,7 +142,7 @@ func (c *columnHasher) addPage(leaf *node, p *page) {
 	}
 
 	present := 0
-	for i := range p.entries() {
+	for i := range p.batchLen() {
 		var rep, def uint8
 		if leaf.rep > 0 {
 			rep = p.rep[i]

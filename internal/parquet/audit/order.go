@@ -178,8 +178,8 @@ type keyValue struct {
 func (k *keyScan) addPage(p *page) {
 	isNumber := k.leaf.kind == integers || k.leaf.Type.V == format.Double
 	present := 0
-	for i := 0; i < p.entries(); i++ {
-		if i > 0 && isNumber && k.transform == nil && p.present == p.entries() {
+	for i := 0; i < p.batchLen(); i++ {
+		if i > 0 && isNumber && k.transform == nil && p.present == p.batchLen() {
 			k.addNumbers(p, i)
 			break
 		}

@@ -5,18 +5,20 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/parquet-go/parquet-go/format"
+
+	"compactor/internal/limits"
 )
 
 const (
-	// maxPageEntries limits a page, because a few bytes can declare any number of levels.
-	maxPageEntries = 1 << 24
-	// entryBytes is the memory for decoding, summarizing and hashing an entry of a page or a dictionary.
+	// batchEntries is the most entries of a page that are decoded at once, because a few bytes can hold any number of
+	// them. An ordinary page has fewer.
+	batchEntries = 1 << 18
+	// entryBytes is the memory for decoding, summarizing and hashing an entry of a batch or a dictionary.
 	entryBytes = 32
 )
 
@@ -54,20 +56,31 @@ func isDictionaryEncoding(e format.Encoding) bool {
 	return e == format.RLEDictionary || e == plainDictionary
 }
 
-// page is a decoded data page.
+// page is a data page, of which one batch of entries is decoded. A batch may end within a row.
 type page struct {
 	*storedPage
 
-	chunk    *chunkReader
-	rep, def []uint8 // one per entry; empty if the maximum level is 0
-	present  int     // entries with a value
-	firstRow int64   // rows that started in the chunk's earlier pages
+	chunk        *chunkReader
+	firstRow     int64 // rows that started in the chunk's earlier pages
+	startsRow    bool  // the page does not continue a row
+	encodedBytes int   // of the values, after decompression
+	isUnchanged  bool  // see rowHasher.skipMoved
 
-	encodedBytes int     // of the values, after decompression
-	values       *values // the page's own, or the dictionary
-	indices      []int32 // into values, for each present value
-	isIndexed    bool
+	// The remaining fields describe the batch.
+
+	from, to  int     // its range among the entries of the page
+	rep, def  []uint8 // one per entry; empty if the maximum level is 0
+	present   int     // entries with a value
+	values    *values // the batch's own, or the dictionary
+	indices   []int32 // into values, for each present value
+	isIndexed bool
 }
+
+// batchLen returns the number of entries in the batch.
+func (p *page) batchLen() int { return p.to - p.from }
+
+func (p *page) isFirstBatch() bool { return p.from == 0 }
+func (p *page) isLastBatch() bool  { return p.to == p.entries() }
 
 // valueIndex returns the position in values of the ith value that is present.
 func (p *page) valueIndex(i int) int {
@@ -86,7 +99,7 @@ type chunkReader struct {
 	compressesAll bool
 
 	stored          []storedPage // the data pages
-	decoded         int          // how many of them next has returned
+	decoded         int          // how many of them next has returned completely
 	rows, totalRows int64
 	dictionaryPage  *storedPage // nil if there is none
 	dictionaryHash  uint64      // 0 until dictionaryDigest has computed it
@@ -96,16 +109,25 @@ type chunkReader struct {
 	releases []func()
 
 	page                      page
+	streams                   pageStreams // of page
 	pageBytes, dictionaryData []byte
 	pageValues, entries       valueDecoder
 	summarizer                summarizer
 }
 
+// pageStreams holds the positions in a page that is being decoded.
+type pageStreams struct {
+	isOpen     bool
+	rep, def   runReader[uint8]
+	indices    runReader[int32]
+	rowEntries int // of the last row, so far
+}
+
 // chunkReaders lets chunks reuse the memory for decoding.
 var chunkReaders = sync.Pool{New: func() any { return new(chunkReader) }}
 
-// forEachPage calls visit for each data page of a chunk. A page is valid only during the call. If skips is not
-// nil, it receives each page before the page is decoded, and returns how many pages to omit from that one on.
+// forEachPage calls visit for each batch of the data pages of a chunk. A batch is valid only during the call. If skips is
+// not nil, it receives each page before the page is decoded, and returns how many pages to omit from that one on.
 func (f *File) forEachPage(ctx context.Context, g *rowGroup, leaf *node, skips func(*page) int, visit func(*page)) error {
 	r, err := f.openChunk(g, leaf)
 	if err != nil {
@@ -186,7 +208,8 @@ func (r *chunkReader) load(f *File) error {
 	}
 	for _, p := range r.stored {
 		entries += int64(p.entries())
-		pageBytes = max(pageBytes, 2*int64(p.UncompressedPageSize)+entryBytes*int64(p.entries()))
+		decodedBytes := max(entryBytes*int64(min(p.entries(), batchEntries)), bytesPerOpenValue(r.leaf, p.encoding())*int64(p.entries()))
+		pageBytes = max(pageBytes, 2*int64(p.UncompressedPageSize)+decodedBytes)
 	}
 	if entries != m.Values {
 		return corruptf("value count is %d in the pages but %d in the column metadata", entries, m.Values)
@@ -243,8 +266,6 @@ func (r *chunkReader) splitPages(raw []byte) error {
 		case p.Type == format.IndexPage:
 		case (!isData && !isDictionary) || p.entries() < 0:
 			return corruptf("invalid page header")
-		case p.entries() > maxPageEntries:
-			return unsupportedf("a page has %d values", p.entries())
 		default:
 			r.stored = append(r.stored, p)
 		}
@@ -260,7 +281,7 @@ func (r *chunkReader) close() {
 
 	const maxRetainedBytes = 8 << 20
 	retained := cap(r.pageBytes) + cap(r.dictionaryData) + cap(r.pageValues.buffer) +
-		entryBytes*max(cap(r.page.def), cap(r.page.indices), cap(r.pageValues.values.converted), cap(r.entries.values.converted), cap(r.summarizer.counting))
+		entryBytes*max(cap(r.pageValues.lengths), cap(r.page.def), cap(r.page.indices), cap(r.pageValues.values.converted), cap(r.entries.values.converted), cap(r.summarizer.counting))
 	if retained <= maxRetainedBytes {
 		r.chunk = nil
 		r.stored = nil
@@ -271,15 +292,17 @@ func (r *chunkReader) close() {
 		r.releases = nil
 		r.decoded = 0
 		r.rows = 0
+		r.streams = pageStreams{}
+		r.pageValues.data, r.entries.data = nil, nil
 		r.page.storedPage, r.pageValues.values.data, r.entries.values.data, r.pageValues.last = nil, nil, nil, nil
 		r.pageValues.values.numbers, r.entries.values.numbers = nil, nil
 		chunkReaders.Put(r)
 	}
 }
 
-// next returns the next data page, which is valid until the next call. After the last, it returns nil.
+// next returns the next batch of a data page, which is valid until the next call. After the last, it returns nil.
 func (r *chunkReader) next() (*page, error) {
-	for r.skips != nil && r.decoded < len(r.stored) {
+	for r.skips != nil && !r.streams.isOpen && r.decoded < len(r.stored) {
 		skipped := r.stored[r.decoded:][:r.skips(r.peek())]
 		if len(skipped) == 0 {
 			break
@@ -299,15 +322,18 @@ func (r *chunkReader) next() (*page, error) {
 		return nil, nil
 	}
 
-	p := r.peek()
-	if err := r.decode(p); err != nil {
+	p := &r.page
+	if err := r.decodeBatch(p); err != nil {
 		return nil, fmt.Errorf("page %d: %w", r.decoded, err)
 	}
-	r.decoded++
+	if p.isLastBatch() {
+		r.streams.isOpen = false
+		r.decoded++
+	}
 
 	switch {
 	case r.leaf.rep == 0:
-		r.rows += int64(p.entries())
+		r.rows += int64(p.batchLen())
 	case len(p.rep) > 0 && p.rep[0] != 0 && r.rows == 0:
 		return nil, corruptf("column chunk starts in the middle of a row")
 	default:
@@ -332,37 +358,96 @@ func (r *chunkReader) rowCountError() error {
 	return corruptf("row count is %d in the pages but %d in the row group", r.rows, r.totalRows)
 }
 
-// decodeLevels decompresses a page and decodes its levels. It returns the encoded values.
-func (r *chunkReader) decodeLevels(p *page) (encoded []byte, err error) {
+// openLevels decompresses a page and decodes the levels of its first batch. It returns the encoded values.
+func (r *chunkReader) openLevels(p *page, s *pageStreams) (encoded []byte, err error) {
 	var rep, def []byte
 	if p.entries() > 0 {
 		if rep, def, encoded, err = r.splitSections(p.storedPage); err != nil {
 			return nil, err
 		}
 	}
-	if p.rep, err = decodeAndCheckLevels(p.rep, rep, r.leaf.rep, p.entries()); err != nil {
-		return nil, fmt.Errorf("repetition levels: %w", err)
+	*s = pageStreams{isOpen: true, rep: newLevelReader(rep, r.leaf.rep, p.entries()), def: newLevelReader(def, r.leaf.def, p.entries())}
+	p.to = 0
+	return encoded, r.decodeLevels(p, s)
+}
+
+// decodeLevels moves p to its next batch, and decodes the levels.
+func (r *chunkReader) decodeLevels(p *page, s *pageStreams) (err error) {
+	p.from, p.to = p.to, min(p.entries(), p.to+batchEntries)
+	if p.rep, err = readLevels(p.rep, &s.rep, r.leaf.rep, p.batchLen()); err != nil {
+		return fmt.Errorf("repetition levels: %w", err)
 	}
-	if p.def, err = decodeAndCheckLevels(p.def, def, r.leaf.def, p.entries()); err != nil {
-		return nil, fmt.Errorf("definition levels: %w", err)
+	if p.def, err = readLevels(p.def, &s.def, r.leaf.def, p.batchLen()); err != nil {
+		return fmt.Errorf("definition levels: %w", err)
 	}
-	p.present = p.entries()
+	p.present = p.batchLen()
 	if r.leaf.def > 0 {
 		p.present = bytes.Count(p.def, []byte{r.leaf.def})
 	}
-	return encoded, nil
+
+	// Only a row that spans batches can be too long.
+	if p.batchLen() < p.entries() {
+		s.rowEntries += len(p.rep)
+		if start := bytes.LastIndexByte(p.rep, 0); start >= 0 {
+			s.rowEntries = len(p.rep) - start
+		}
+		if err := limits.ParquetRowValues().Check(int64(s.rowEntries)); err != nil {
+			return unsupportedf("%w", err)
+		}
+	}
+	return nil
 }
 
-func (r *chunkReader) decode(p *page) error {
-	encoded, err := r.decodeLevels(p)
+// countPresent returns the number of values in a page, once the levels of its first batch are decoded. It decodes the
+// other levels in advance, so that a page which has fewer entries than it claims fails before its values are read.
+func (r *chunkReader) countPresent(p *page) (int, error) {
+	present := p.present
+	ahead := page{storedPage: p.storedPage, to: p.to}
+	for streams := r.streams; !ahead.isLastBatch(); present += ahead.present {
+		if err := r.decodeLevels(&ahead, &streams); err != nil {
+			return 0, err
+		}
+	}
+	return present, nil
+}
+
+// openPage starts to decode the next data page, up to the levels of its first batch.
+func (r *chunkReader) openPage() error {
+	p := r.peek()
+	encoded, err := r.openLevels(p, &r.streams)
+	if err != nil {
+		return err
+	}
+	p.startsRow = len(p.rep) == 0 || p.rep[0] == 0
+	p.encodedBytes = len(encoded)
+
+	present, err := r.countPresent(p)
+	if err != nil {
+		return err
+	}
+	if present > 0 && isDictionaryEncoding(p.encoding()) {
+		if r.streams.indices, err = newIndexReader(encoded, present); err != nil {
+			return err
+		}
+		present = 0 // A batch of nulls gets its empty values from pageValues.
+	}
+	return r.pageValues.open(p.encoding(), encoded, present)
+}
+
+// decodeBatch decodes the next batch into p, which must be the reader's page.
+func (r *chunkReader) decodeBatch(p *page) (err error) {
+	if r.streams.isOpen {
+		err = r.decodeLevels(p, &r.streams)
+	} else {
+		err = r.openPage()
+	}
 	if err != nil {
 		return err
 	}
 
-	p.encodedBytes = len(encoded)
 	p.isIndexed = p.present > 0 && isDictionaryEncoding(p.encoding())
 	if !p.isIndexed {
-		p.values, err = r.pageValues.decode(p.encoding(), encoded, p.present)
+		p.values, err = r.pageValues.next(p.present)
 		return err
 	}
 	if err := r.decodeDictionary(); err != nil {
@@ -372,12 +457,12 @@ func (r *chunkReader) decode(p *page) error {
 	if p.values == nil {
 		return corruptf("dictionary-encoded page without a dictionary page")
 	}
-	if p.indices, err = decodeIndices(p.indices, encoded, p.present); err != nil {
+	if p.indices, err = r.streams.indices.read(p.indices, p.present); err != nil {
 		return err
 	}
 
 	count := uint32(p.values.count)
-	if width := encoded[0]; uint64(count) >= 1<<width {
+	if uint64(count) >= 1<<r.streams.indices.width {
 		return nil // No index can be too large.
 	}
 	for _, index := range p.indices {
@@ -427,11 +512,12 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 	return rep, def, encoded, err
 }
 
-func decodeAndCheckLevels(dst, src []byte, maxLevel uint8, n int) ([]uint8, error) {
+// readLevels decodes and checks the next n levels. The result is empty if the maximum level is 0.
+func readLevels(dst []uint8, src *runReader[uint8], maxLevel uint8, n int) ([]uint8, error) {
 	if maxLevel == 0 || n == 0 {
 		return dst[:0], nil
 	}
-	levels, err := decodeLevels(dst, src, bits.Len8(maxLevel), n)
+	levels, err := src.read(dst, n)
 	if err != nil {
 		return nil, err
 	}

@@ -39,9 +39,9 @@ type summarizer struct {
 	used []int32
 }
 
-// summarize returns the summary of a page, whose bounds alias it.
+// summarize returns the summary of a batch, whose bounds alias it.
 func (sum *summarizer) summarize(k kind, p *page) summary {
-	s := summary{entries: int64(p.entries()), nulls: int64(p.entries() - p.present)}
+	s := summary{entries: int64(p.batchLen()), nulls: int64(p.batchLen() - p.present)}
 	sum.findUsed(p)
 	switch {
 	case p.present == 0:

@@ -101,19 +101,21 @@ func (h *rowHasher) recordMoved(p *page, claims RowGroup) (pages int) {
 	return 1
 }
 
-// skipMoved leaves a page of an output out of the checksum if recordMoved has recorded the same page at the same place,
+// skipMoved leaves a batch of an output out of the checksum if recordMoved has recorded the same page at the same place,
 // and reports whether it did.
 func (h *rowHasher) skipMoved(p *page) bool {
 	c := h.pageHasher(p.chunk.leaf)
 	if c == nil {
 		return false
 	}
-	digest, found := h.entry.Unchanged.page(place{field: int32(c.field.ID), row: h.firstNumber + p.firstRow})
-	if !found || (digest != p.digest(c) && !p.hasUniqueDigest(c, digest)) {
-		return false
+	if p.isFirstBatch() {
+		digest, found := h.entry.Unchanged.page(place{field: int32(c.field.ID), row: h.firstNumber + p.firstRow})
+		p.isUnchanged = found && (digest == p.digest(c) || p.hasUniqueDigest(c, digest))
 	}
-	c.row += p.entries()
-	return true
+	if p.isUnchanged {
+		c.row += p.batchLen()
+	}
+	return p.isUnchanged
 }
 
 // digest hashes everything that determines the values of a page, without decoding it.

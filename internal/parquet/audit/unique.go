@@ -26,12 +26,7 @@ func (h *rowHasher) recordUnique(p *page) (pages int) {
 	levels := xxh3.New()
 	for ; pages < len(r.stored) && isDictionaryEncoding(r.stored[pages].encoding()); pages++ {
 		indexed := page{storedPage: &r.stored[pages], def: p.def, indices: p.indices}
-		encoded, err := r.decodeLevels(&indexed)
-		indexed.indices = indexed.indices[:0]
-		if err == nil && indexed.present > 0 {
-			indexed.indices, err = decodeIndices(indexed.indices, encoded, indexed.present)
-		}
-		if err != nil {
+		if rows+indexed.entries() > batchEntries || r.decodeIndicesOnly(&indexed) != nil { // The PLAIN page must be one batch.
 			return 0
 		}
 		p.def, p.indices = indexed.def, indexed.indices // Keep the buffers.
@@ -55,11 +50,25 @@ func (h *rowHasher) recordUnique(p *page) (pages int) {
 	return pages
 }
 
+// decodeIndicesOnly decodes the first batch of a dictionary-encoded page, without the dictionary.
+func (r *chunkReader) decodeIndicesOnly(p *page) error {
+	encoded, err := r.openLevels(p, &pageStreams{})
+	p.indices = p.indices[:0]
+	if err != nil || p.present == 0 {
+		return err
+	}
+	indices, err := newIndexReader(encoded, p.present)
+	if err == nil {
+		p.indices, err = indices.read(p.indices, p.present)
+	}
+	return err
+}
+
 // hasUniqueDigest reports whether a decoded page of an output is the PLAIN page for which recordUnique has computed
 // digest.
 func (p *page) hasUniqueDigest(c *columnHasher, digest uint64) bool {
 	blocks, isFrame := zstdBlocks(p.body)
-	if !isFrame || p.chunk.codec != format.Zstd || p.Type != format.DataPage || p.encoding() != format.Plain || p.present == 0 {
+	if !isFrame || p.chunk.codec != format.Zstd || p.Type != format.DataPage || p.encoding() != format.Plain || p.present == 0 || !p.isLastBatch() {
 		return false
 	}
 

@@ -131,12 +131,12 @@ func (e *element) width() int {
 	}
 }
 
-// values holds the non-null values of a page or a dictionary.
+// values holds the non-null values of a batch or a dictionary.
 type values struct {
 	count int
 	width int      // 0 for byte arrays
 	data  []byte   // in PLAIN encoding
-	ends  []uint32 // of byte arrays, preceded by 0
+	ends  []uint32 // of byte arrays, preceded by the start of the first
 	gap   uint32   // bytes before each byte array
 	// numbers has an element for each value if the kind is integers or floats. It aliases data or converted.
 	numbers, converted []int64

@@ -75,7 +75,7 @@ func (v *Vector) appendRun(run pageRun, o Options, room *atomic.Int64, awaitTurn
 		}
 	}()
 
-	return run.in.annotate(scratch.decoder.decodeRun(v.desc, run, o.Codecs, func(page *Vector) error {
+	return run.in.annotate(scratch.decoder.decodeRun(v.desc, run, o, func(page *Vector) error {
 		if err := awaitTurn(); err != nil {
 			return err
 		}

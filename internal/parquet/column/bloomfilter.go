@@ -57,7 +57,7 @@ func BloomFilter(desc parquet.ColumnDescriptor, chunk *Output, size int64, o Opt
 	defer o.Buffers.put(scratch)
 
 	hashedDictionary := false
-	err = scratch.decoder.decodeAll(desc, in, o.Codecs, func(page *Vector) error {
+	err = scratch.decoder.decodeAll(desc, in, o, func(page *Vector) error {
 		if page.dictionary != nil && hashedDictionary {
 			return nil
 		}

@@ -68,7 +68,7 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, decisi
 
 	chunk := newChunkWriter(desc, o, scratch)
 	chunk.limit = limit
-	b := builder{desc: desc, codecs: o.Codecs, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, decisions)}
+	b := builder{desc: desc, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, decisions)}
 	b.encoder.needsDictionary = p.isTrial
 	if p.dictionary {
 		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
@@ -200,7 +200,6 @@ func canMoveWithDictionary(in Input, o Options) bool {
 // builder routes each input page either to the chunk writer or through the decoder and encoder.
 type builder struct {
 	desc    parquet.ColumnDescriptor
-	codecs  *parquet.CodecPool
 	scratch *buffers
 	encoder *encoder
 	chunk   *chunkWriter
@@ -217,7 +216,7 @@ func (b *builder) add(in Input, moved []bool) error {
 	b.scratch.pending.dictionary = nil // Another part of the same chunk may have copied only some values.
 	decoder := &b.scratch.decoder
 	if moved == nil {
-		return decoder.decodeAll(b.desc, in, b.codecs, b.addDecoded)
+		return decoder.decodeAll(b.desc, in, b.chunk.opts, b.addDecoded)
 	}
 
 	// Stored statistics include deleted rows, and writers disagree on whether an empty list counts
@@ -225,7 +224,7 @@ func (b *builder) add(in Input, moved []bool) error {
 	trusted := in.isUnchanged() && !in.Summary.Unknown && b.desc.MaxRep == 0
 	unread := in.Summary
 
-	decoder.start(b.desc, in, b.codecs)
+	decoder.start(b.desc, in, b.chunk.opts)
 	for n, rows := range in.Source.pageRows {
 		if in.Rows.count(rows.from, rows.to) == 0 {
 			continue
@@ -237,15 +236,17 @@ func (b *builder) add(in Input, moved []bool) error {
 			continue
 		}
 
-		page, err := decoder.decodePage(n)
-		if err != nil {
-			return err
-		}
-		if moved[n] {
-			err = b.move(in, n, b.encoder.summarize(page))
-		} else {
+		var summary parquet.Summary
+		err := decoder.decodePage(n, func(page *Vector) error {
+			if moved[n] {
+				summary = parquet.MergeSummaries(b.desc, summary, b.encoder.summarize(page))
+				return nil
+			}
 			unread.Nulls -= int64(len(page.slots) - len(b.scratch.page.withoutNulls(page.slots, page.hasNulls)))
-			err = b.addDecoded(page)
+			return b.addDecoded(page)
+		})
+		if err == nil && moved[n] {
+			err = b.move(in, n, summary)
 		}
 		if err != nil {
 			return err

@@ -33,7 +33,8 @@ type Options struct {
 	// SmallPageBytes is the compressed size below which a page is merged with its neighbors instead
 	// of being moved.
 	SmallPageBytes int
-	// MaxInputPageBytes limits the uncompressed size of a page in an input file. 0 means parquet.MaxPageBytes.
+	// MaxInputPageBytes limits the size in memory of a page in an input file, as Source.PageBytes returns it. 0 means
+	// parquet.MaxPageBytes.
 	MaxInputPageBytes int64
 	// PageMemory, if set, limits the bytes that concurrent calls use for pages that are larger than usual.
 	PageMemory *parallel.Semaphore

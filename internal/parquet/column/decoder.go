@@ -20,8 +20,11 @@ type decoder struct {
 	in     Input
 	codecs *parquet.CodecPool
 
-	page       Vector
-	dictionary *pool // nil until a page needs it
+	reader     pageReader
+	page       Vector // the current batch of the reader's page
+	dictionary *pool  // nil until a page needs it
+
+	maxPageBytes int64 // see Options.MaxInputPageBytes
 
 	pageBytes, dictionaryBytes   []byte // decompressed
 	pageValues, dictionaryValues storedValues
@@ -37,29 +40,31 @@ type storedValues struct {
 }
 
 // start prepares for the pages of an input.
-func (d *decoder) start(desc parquet.ColumnDescriptor, in Input, codecs *parquet.CodecPool) {
+func (d *decoder) start(desc parquet.ColumnDescriptor, in Input, o Options) {
 	d.desc = desc
 	d.in = in
-	d.codecs = codecs
+	d.codecs = o.Codecs
+	d.maxPageBytes = o.InputPageLimit()
 	d.dictionary = nil
 }
 
 // release drops all references to the input.
 func (d *decoder) release() {
 	d.in = Input{}
+	d.reader = pageReader{}
 	d.page.dictionary = nil
 	d.pageValues.stored.data, d.dictionaryValues.stored.data = nil, nil
 }
 
-// decodeAll calls visit with the selected rows of each page that has any.
-func (d *decoder) decodeAll(desc parquet.ColumnDescriptor, in Input, codecs *parquet.CodecPool, visit func(*Vector) error) error {
-	return d.decodeRun(desc, in.allPages(), codecs, visit)
+// decodeAll calls visit with the selected rows of each page that has any, as decodePage does.
+func (d *decoder) decodeAll(desc parquet.ColumnDescriptor, in Input, o Options, visit func(*Vector) error) error {
+	return d.decodeRun(desc, in.allPages(), o, visit)
 }
 
 // decodeRun is like decodeAll for some of the pages.
-func (d *decoder) decodeRun(desc parquet.ColumnDescriptor, run pageRun, codecs *parquet.CodecPool, visit func(*Vector) error) error {
+func (d *decoder) decodeRun(desc parquet.ColumnDescriptor, run pageRun, o Options, visit func(*Vector) error) error {
 	in := run.in
-	d.start(desc, in, codecs)
+	d.start(desc, in, o)
 	if in.Source == nil {
 		return d.generateMissing(visit)
 	}
@@ -68,11 +73,7 @@ func (d *decoder) decodeRun(desc parquet.ColumnDescriptor, run pageRun, codecs *
 		if rows := in.Source.pageRows[n]; in.Rows.count(rows.from, rows.to) == 0 {
 			continue
 		}
-		page, err := d.decodePage(n)
-		if err != nil {
-			return err
-		}
-		if err := visit(page); err != nil {
+		if err := d.decodePage(n, visit); err != nil {
 			return err
 		}
 	}
@@ -114,28 +115,78 @@ func (d *decoder) newPage() *Vector {
 	return &d.page
 }
 
-// decodePage returns the selected rows of data page n.
-func (d *decoder) decodePage(n int) (*Vector, error) {
+// openPage decompresses a data page that has the given rows, and points the reader at its start.
+func (d *decoder) openPage(p *parquet.Page, rows rowRange) error {
 	source := d.in.Source
-	page := d.newPage()
-	p := &source.Chunk.Pages[n]
-	rows := source.pageRows[n]
 	parts, buffer, err := parquet.SplitPage(p, source.Chunk.Codec, source.desc, d.codecs, d.pageBytes)
-	if err != nil {
-		return nil, err
-	}
 	d.pageBytes = buffer
+	d.reader = newPageReader(p, parts, source.desc, rows)
+	return err
+}
 
-	if err := d.decodeRepetition(parts.Rep, p.NumValues(), rows); err != nil {
+// decodePage calls visit with the selected rows of data page n, a batch at a time. A batch ends within a row only where
+// the page does.
+func (d *decoder) decodePage(n int, visit func(*Vector) error) error {
+	rows := d.in.Source.pageRows[n]
+	if err := d.openPage(&d.in.Source.Chunk.Pages[n], rows); err != nil {
+		return err
+	}
+	if !d.reader.hasNext() {
+		return rowCountError(0, rows)
+	}
+
+	for d.reader.hasNext() {
+		b, err := d.reader.next()
+		if err != nil {
+			return err
+		}
+
+		// The last batch is always decoded, because that confirms the page's row count.
+		isSelected := d.in.Rows.count(b.rows.from, b.rows.to) > 0
+		if !isSelected && d.reader.hasNext() {
+			if err := d.skipBatch(b); err != nil {
+				return err
+			}
+			continue
+		}
+
+		page, err := d.decodeBatch(b)
+		if err == nil && isSelected {
+			err = visit(page)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return d.reader.finish()
+}
+
+func (d *decoder) skipBatch(b batch) error {
+	if d.in.Transform.ancestor() != nil { // The sibling's values are never read.
+		return d.reader.def.Skip(b.entries)
+	}
+	return d.reader.skip(b, &d.values, &d.pageValues.stored)
+}
+
+// decodeBatch returns the selected rows of a batch.
+func (d *decoder) decodeBatch(b batch) (_ *Vector, err error) {
+	// Only a long row makes a batch much larger than usual.
+	if size := int64(b.entries-batchEntries) * entryBytes; size > d.maxPageBytes {
+		return nil, &PageSizeError{Bytes: size}
+	}
+
+	page := d.newPage()
+	rows := b.rows
+	if err := d.decodeRepetition(b); err != nil {
 		return nil, err
 	}
-	if t := d.in.Transform; t != nil && t.Ancestor != nil {
-		err = d.decodeAncestor(parts.Def, p.NumValues(), *t.Ancestor)
+	if ancestor := d.in.Transform.ancestor(); ancestor != nil {
+		err = d.decodeAncestor(b.entries, *ancestor)
 		if rows.continued && (len(page.slots) == 0 || page.startsRow(0)) {
 			rows = rowRange{from: rows.from + 1, to: rows.to} // Only the sibling's first row continued.
 		}
 	} else {
-		err = d.decodeSlots(p, parts)
+		err = d.decodeSlots(b.entries)
 	}
 	if err != nil {
 		return nil, err
@@ -161,10 +212,10 @@ func (d *decoder) isExcerpt(page *Vector, stored int) bool {
 	return 100*rows < maxExcerptPercent*d.in.Source.rows && int64(len(page.values.data)) > rows
 }
 
-// decodeLevels decodes n levels into d.levels and returns how many equal the maximum.
-func (d *decoder) decodeLevels(encoded []byte, n, maxLevel int) (atMax int, err error) {
+// decodeLevels decodes the next n levels into d.levels and returns how many equal the maximum.
+func (d *decoder) decodeLevels(levels *parquet.RLEReader, n, maxLevel int) (atMax int, err error) {
 	limit := uint32(maxLevel)
-	if d.levels, err = parquet.DecodeRLE(d.levels[:0], encoded, parquet.BitWidth(limit), n); err != nil {
+	if d.levels, err = levels.Append(d.levels[:0], n); err != nil {
 		return 0, err
 	}
 
@@ -179,48 +230,48 @@ func (d *decoder) decodeLevels(encoded []byte, n, maxLevel int) (atMax int, err 
 	return atMax, nil
 }
 
-// decodeRepetition sets the page's repetition levels and checks that they describe rows.
-func (d *decoder) decodeRepetition(encoded []byte, n int, rows rowRange) error {
+// decodeRepetition sets the repetition levels of a batch and checks that they describe its rows.
+func (d *decoder) decodeRepetition(b batch) error {
 	maxRep := d.in.Source.desc.MaxRep
 	if maxRep == 0 {
 		return nil
 	}
-	if _, err := d.decodeLevels(encoded, n, maxRep); err != nil {
+	if _, err := d.decodeLevels(&b.rep, b.entries, maxRep); err != nil {
 		return fmt.Errorf("repetition levels: %w", err)
 	}
 
-	rep := resize(d.page.rep, n)
+	rep := resize(d.page.rep, b.entries)
 	for i, level := range d.levels {
 		rep[i] = byte(level)
 	}
 	d.page.rep = rep
 
-	if rep[0] != 0 && !rows.continued {
+	if rep[0] != 0 && !b.rows.continued {
 		return fmt.Errorf("%w: column chunk starts in the middle of a row", parquet.ErrCorrupt)
 	}
-	if found := 1 + int64(bytes.Count(rep[1:], []byte{0})); found != rows.to-rows.from {
-		return fmt.Errorf("%w: row count is %d in the pages but %d in the row group", parquet.ErrCorrupt, found, rows.to-rows.from)
+	if found := 1 + int64(bytes.Count(rep[1:], []byte{0})); found != b.rows.to-b.rows.from {
+		return rowCountError(found, b.rows)
 	}
 	return nil
 }
 
-// decodeSlots sets the page's slots and values.
-func (d *decoder) decodeSlots(p *parquet.Page, parts parquet.PageParts) (err error) {
-	n := p.NumValues()
+// rowCountError describes a page that has found rows in place of the given ones.
+func rowCountError(found int64, rows rowRange) error {
+	return fmt.Errorf("%w: row count is %d in the pages but %d in the row group", parquet.ErrCorrupt, rows.from+found, rows.to)
+}
+
+// decodeSlots sets the slots and values of a batch of n entries.
+func (d *decoder) decodeSlots(n int) (err error) {
 	maxDef := uint32(d.in.Source.desc.MaxDef)
 	present := n
-	if maxDef > 0 && !parquet.IsConstantRLE(parts.Def, parquet.BitWidth(maxDef), n, maxDef) {
-		if present, err = d.decodeLevels(parts.Def, n, int(maxDef)); err != nil {
+	if !d.reader.def.SkipRun(n, maxDef) {
+		if present, err = d.decodeLevels(&d.reader.def, n, int(maxDef)); err != nil {
 			return fmt.Errorf("definition levels: %w", err)
 		}
 	}
 
-	switch {
-	case present == 0: // Some writers omit even the header of an empty stream.
-	case p.Encoding().IsDictionary():
-		err = d.decodeIndices(parts.Values, present)
-	default:
-		err = d.decodeValues(parts.Values, p.Encoding(), present)
+	if present > 0 {
+		err = d.decodePresent(present)
 	}
 	if err != nil || present == n {
 		return err
@@ -247,15 +298,23 @@ func (d *decoder) decodeSlots(p *parquet.Page, parts parquet.PageParts) (err err
 // presence returns 1 for a slot with a value and 0 for a null.
 func presence(slot uint32) int { return int(^slot >> 31) }
 
-// decodeIndices decodes n dictionary indices. The first byte is their bit width.
-func (d *decoder) decodeIndices(encoded []byte, n int) (err error) {
-	if len(encoded) == 0 {
-		return fmt.Errorf("%w: dictionary-encoded page with value count %d has no data", parquet.ErrCorrupt, n)
+// decodePresent decodes the next n values, and sets a slot for each.
+func (d *decoder) decodePresent(n int) error {
+	if err := d.reader.start(n, &d.values); err != nil {
+		return err
 	}
+	if d.reader.encoding.IsDictionary() {
+		return d.decodeIndices(n)
+	}
+	return d.decodeValues(n)
+}
+
+// decodeIndices decodes n dictionary indices.
+func (d *decoder) decodeIndices(n int) (err error) {
 	if err := d.loadDictionary(); err != nil {
 		return fmt.Errorf("read dictionary: %w", err)
 	}
-	if d.page.slots, err = parquet.DecodeRLE(d.page.slots, encoded[1:], uint(encoded[0]), n); err != nil {
+	if d.page.slots, err = d.reader.indices.Append(d.page.slots, n); err != nil {
 		return err
 	}
 
@@ -281,22 +340,24 @@ func (d *decoder) loadDictionary() (err error) {
 	if _, plain, d.dictionaryBytes, err = chunk.Dictionary.Decompress(chunk.Codec, d.codecs, d.dictionaryBytes); err != nil {
 		return err
 	}
-	d.dictionary, err = d.parseValues(&d.dictionaryValues, plain, int(chunk.Dictionary.Header.Dictionary.NumValues))
+	d.dictionaryValues.stored.reset(d.in.Source.desc)
+	if err := d.dictionaryValues.stored.parse(plain, int(chunk.Dictionary.Header.Dictionary.NumValues)); err != nil {
+		return err
+	}
+	d.dictionary, err = d.convertValues(&d.dictionaryValues)
 	return err
 }
 
 // decodeValues decodes n values that do not use the dictionary.
-func (d *decoder) decodeValues(encoded []byte, e parquet.Encoding, n int) error {
-	stored := d.in.Source.desc
-	plain, err := d.values.Decode(encoded, e, stored, n)
-	if err != nil {
+func (d *decoder) decodeValues(n int) (err error) {
+	if err := d.reader.readPlain(&d.pageValues.stored, n); err != nil {
 		return err
 	}
-	if d.page.values, err = d.parseValues(&d.pageValues, plain, n); err != nil {
+	if d.page.values, err = d.convertValues(&d.pageValues); err != nil {
 		return err
 	}
-	if stored.Type == d.desc.Type {
-		d.page.encoding = e
+	if d.in.Source.desc.Type == d.desc.Type {
+		d.page.encoding = d.reader.encoding
 	}
 
 	d.page.slots = consecutiveSlots(d.page.slots, n)
@@ -312,13 +373,9 @@ func consecutiveSlots(slots []uint32, n int) []uint32 {
 	return slots
 }
 
-// parseValues returns n PLAIN values in the output's physical type, using the memory of dst.
-func (d *decoder) parseValues(dst *storedValues, plain []byte, n int) (*pool, error) {
+// convertValues returns the stored values of dst in the output's physical type, using the memory of dst.
+func (d *decoder) convertValues(dst *storedValues) (*pool, error) {
 	stored := d.in.Source.desc
-	dst.stored.reset(stored)
-	if err := dst.stored.parse(plain, n); err != nil {
-		return nil, err
-	}
 	var conversion parquet.Conversion
 	if d.in.Transform != nil {
 		conversion = d.in.Transform.Conversion
@@ -332,7 +389,7 @@ func (d *decoder) parseValues(dst *storedValues, plain []byte, n int) (*pool, er
 		return nil, err
 	}
 	dst.converted.reset(d.desc)
-	for i := range uint32(n) {
+	for i := range uint32(dst.stored.len()) {
 		value, err := convert(dst.stored.value(i))
 		if err != nil {
 			return nil, err
@@ -344,8 +401,8 @@ func (d *decoder) parseValues(dst *storedValues, plain []byte, n int) (*pool, er
 
 // decodeAncestor derives the nulls of a missing nested column from the levels of a sibling column.
 // It keeps the structure down to their common ancestor and ignores the sibling's values.
-func (d *decoder) decodeAncestor(encoded []byte, n int, ancestor parquet.Levels) error {
-	if _, err := d.decodeLevels(encoded, n, d.in.Source.desc.MaxDef); err != nil {
+func (d *decoder) decodeAncestor(n int, ancestor parquet.Levels) error {
+	if _, err := d.decodeLevels(&d.reader.def, n, d.in.Source.desc.MaxDef); err != nil {
 		return fmt.Errorf("definition levels: %w", err)
 	}
 

@@ -5,6 +5,7 @@
 //
 //	decode   A page becomes a pool of values and one 32-bit slot per value or null. The
 //	         pool of a dictionary-encoded page is its dictionary, which is not expanded.
+//	         A page with very many entries becomes several such batches, one at a time.
 //	adapt    Types are promoted, and defaults and row lineage are filled in (Transform).
 //	arrange  Slots are dropped (Selection) or permuted (Vector.Take). Values stay in place.
 //	encode   The values that slots still refer to are encoded and compressed, once.

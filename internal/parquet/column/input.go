@@ -2,7 +2,6 @@ package column
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -132,25 +131,4 @@ func (out *Output) Source(desc parquet.ColumnDescriptor, o Options) (*Source, er
 // splitsRows reports whether a row spans pages. Such pages cannot be listed in a page index.
 func (s *Source) splitsRows() bool {
 	return slices.ContainsFunc(s.pageRows, func(r rowRange) bool { return r.continued })
-}
-
-// PageBytes returns the uncompressed sizes of the dictionary and of the largest data page. Decoding holds both.
-func (s *Source) PageBytes() (dictionary, data int64) {
-	if s.Chunk.Dictionary != nil {
-		dictionary = int64(s.Chunk.Dictionary.Header.Uncompressed)
-	}
-	for _, p := range s.Chunk.Pages {
-		data = max(data, int64(p.Header.Uncompressed))
-	}
-	return dictionary, data
-}
-
-// checkPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
-// footers reveal such a page.
-func (s *Source) checkPageSizes(o Options) error {
-	dictionary, data := s.PageBytes()
-	if largest := max(dictionary, data); largest > cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes) {
-		return &parquet.UnsupportedError{Rule: RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", largest)}
-	}
-	return nil
 }

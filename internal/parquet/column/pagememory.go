@@ -1,6 +1,12 @@
 package column
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"compactor/internal/parquet"
+)
 
 const (
 	// PageCopies counts a worker's copies of a page: decompressed, as pending rows, and being encoded.
@@ -8,9 +14,50 @@ const (
 	// ordinaryPageBytes is the size of the pages that every worker has room for. It covers a dictionary and a data page
 	// of the default sizes.
 	ordinaryPageBytes = 4 << 20
+	// entryBytes is the memory for decoding and encoding an entry of a batch, apart from its value.
+	entryBytes = 32
 )
 
-// decodingBytes returns the most uncompressed bytes that decoding any of the inputs holds at once.
+// PageSizeError means that a page exceeds Options.MaxInputPageBytes. It wraps a parquet.UnsupportedError with RuleMemory.
+type PageSizeError struct {
+	// Bytes is the least Options.MaxInputPageBytes that admits the page.
+	Bytes int64
+}
+
+// Error implements error.
+func (e *PageSizeError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the parquet.UnsupportedError.
+func (e *PageSizeError) Unwrap() error {
+	return &parquet.UnsupportedError{Rule: RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", e.Bytes)}
+}
+
+// InputPageLimit returns MaxInputPageBytes, or its default.
+func (o Options) InputPageLimit() int64 { return cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes) }
+
+// PageBytes returns the sizes in memory of the dictionary and of the largest data page. Decoding holds both. The size of
+// a data page includes any values that cannot be decoded a batch at a time.
+func (s *Source) PageBytes() (dictionary, data int64) {
+	if s.Chunk.Dictionary != nil {
+		dictionary = int64(s.Chunk.Dictionary.Header.Uncompressed)
+	}
+	for _, p := range s.Chunk.Pages {
+		data = max(data, int64(p.Header.Uncompressed)+int64(p.NumValues())*parquet.BytesPerDecodedValue(p.Encoding(), s.desc))
+	}
+	return dictionary, data
+}
+
+// checkPageSizes returns an error if a page exceeds Options.MaxInputPageBytes. Neither manifests nor
+// footers reveal such a page.
+func (s *Source) checkPageSizes(o Options) error {
+	dictionary, data := s.PageBytes()
+	if largest := max(dictionary, data); largest > o.InputPageLimit() {
+		return &PageSizeError{Bytes: largest}
+	}
+	return nil
+}
+
+// decodingBytes returns the most bytes of pages that decoding any of the inputs holds at once.
 func decodingBytes(inputs ...Input) (largest int64) {
 	for _, in := range inputs {
 		if in.Source != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
 )
 
 func TestReservePages_LimitsOnlyLargePages(t *testing.T) {
@@ -30,5 +31,14 @@ func TestReservePages_LimitsOnlyLargePages(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, want, holders.Load())
 		})
+	}
+}
+
+// Both pages have a few bytes, but deltas are not decoded a batch at a time.
+func TestSource_CountsValuesThatAreDecodedAtOnce(t *testing.T) {
+	for encoding, fits := range map[parquet.Encoding]bool{parquet.RLEDictionary: true, parquet.DeltaBinaryPacked: false} {
+		h := &parquet.PageHeader{Uncompressed: 100, Data: &parquet.DataPageHeader{NumValues: 100_000_000, Encoding: encoding}}
+		s := Source{Chunk: &parquet.Chunk{Pages: []parquet.Page{{Header: h}}}, desc: optional(parquet.Int64)}
+		require.Equal(t, fits, s.checkPageSizes(Options{MaxInputPageBytes: 1 << 30}) == nil, encoding)
 	}
 }

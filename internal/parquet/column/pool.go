@@ -32,21 +32,34 @@ func (p *pool) reset(desc parquet.ColumnDescriptor) {
 
 // parse makes an empty pool refer to n PLAIN values, which must fill data exactly.
 func (p *pool) parse(data []byte, n int) error {
+	rest, err := p.parseLeading(data, n)
+	if err == nil && len(rest) > 0 {
+		return wrongSizeError(n, len(p.data), len(data))
+	}
+	return err
+}
+
+// parseLeading makes an empty pool refer to the first n PLAIN values in data, and returns the remaining bytes.
+func (p *pool) parseLeading(data []byte, n int) (rest []byte, err error) {
 	size := n * p.width
 	for i := 0; p.width == 0 && i < n; i++ {
 		rest := data[size:]
 		if len(rest) < lengthBytes || int64(binary.LittleEndian.Uint32(rest)) > int64(len(rest)-lengthBytes) {
-			return fmt.Errorf("%w: value extends past the end of the page", parquet.ErrCorrupt)
+			return nil, fmt.Errorf("%w: value extends past the end of the page", parquet.ErrCorrupt)
 		}
 		size += lengthBytes + int(binary.LittleEndian.Uint32(rest))
 		p.offsets = append(p.offsets, size)
 	}
-	if size != len(data) {
-		return fmt.Errorf("%w: value count %d implies data size %d, found %d", parquet.ErrCorrupt, n, size, len(data))
+	if size > len(data) {
+		return nil, wrongSizeError(n, size, len(data))
 	}
 
-	p.data = data
-	return nil
+	p.data = data[:size]
+	return data[size:], nil
+}
+
+func wrongSizeError(values, size, found int) error {
+	return fmt.Errorf("%w: value count %d implies data size %d, found %d", parquet.ErrCorrupt, values, size, found)
 }
 
 func (p *pool) len() int {

@@ -22,6 +22,14 @@ type Transform struct {
 	Conversion parquet.Conversion
 }
 
+// ancestor returns Ancestor, or nil for a nil Transform.
+func (t *Transform) ancestor() *parquet.Levels {
+	if t == nil {
+		return nil
+	}
+	return t.Ancestor
+}
+
 // RuleNull applies to a file that the table's schema does not allow.
 const RuleNull parquet.Rule = "a required column has no value"
 

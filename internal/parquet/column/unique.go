@@ -55,7 +55,7 @@ func countUniquePages(in Input, o Options) int {
 	dictionary := s.Chunk.Dictionary
 	rows := rowRange{to: s.pageRows[pages-1].to}
 	hasPageSize := len(dictionary.Raw) >= o.SmallPageBytes &&
-		int(dictionary.Header.Uncompressed)/maxUniquePageFactor <= o.PageBytes && rows.to/maxUniquePageFactor <= int64(o.PageRows)
+		int(dictionary.Header.Uncompressed)/maxUniquePageFactor <= o.PageBytes && rows.to/maxUniquePageFactor <= int64(min(o.PageRows, maxPageSlots))
 	isMostlyUnique := 2*int64(dictionary.Header.Dictionary.NumValues) > rows.to
 	if !hasPageSize || !isMostlyUnique || !in.Rows.includesAll(rows) {
 		return 0
@@ -103,7 +103,8 @@ func (s *Source) uniqueLevels(pages int, o Options, scratch *buffers) ([]byte, b
 		}
 		d.pageBytes = buffer
 
-		present, err := d.decodeLevels(parts.Def, p.NumValues(), s.desc.MaxDef)
+		def := parquet.NewRLEReader(parts.Def, parquet.BitWidth(uint32(s.desc.MaxDef)), p.NumValues())
+		present, err := d.decodeLevels(&def, p.NumValues(), s.desc.MaxDef)
 		if err != nil || (present > 0 && len(parts.Values) == 0) {
 			return nil, false
 		}

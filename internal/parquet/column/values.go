@@ -16,7 +16,7 @@ type ValueVisitor struct {
 // NewValueVisitor returns a ValueVisitor that converts values from the type stored to the type desc.
 func NewValueVisitor(desc, stored parquet.ColumnDescriptor, codec parquet.Codec, c parquet.Conversion, o Options) *ValueVisitor {
 	v := &ValueVisitor{source: Source{Chunk: &parquet.Chunk{Codec: codec}, desc: stored}, opts: o}
-	v.decoder.start(desc, Input{Source: &v.source, Transform: &Transform{Conversion: c}}, o.Codecs)
+	v.decoder.start(desc, Input{Source: &v.source, Transform: &Transform{Conversion: c}}, o)
 	return v
 }
 
@@ -49,19 +49,25 @@ func (v *ValueVisitor) AddPage(p parquet.Page, onlyDictionary bool, visit func(p
 		return nil
 	}
 
-	page := d.newPage()
-	parts, buffer, err := parquet.SplitPage(&p, chunk.Codec, v.source.desc, d.codecs, d.pageBytes)
-	d.pageBytes = buffer
-	if err == nil {
-		err = d.decodeSlots(&p, parts)
-	}
-	if err != nil {
+	if err := d.openPage(&p, rowRange{}); err != nil {
 		return err
 	}
-	for _, slot := range page.slots {
-		if slot < nullSlot {
-			visit(page.values.value(slot))
+	return v.visitPage(visit)
+}
+
+// visitPage visits the values of the open page. Its rows do not matter, so a batch may end anywhere.
+func (v *ValueVisitor) visitPage(visit func(plain []byte)) error {
+	d := &v.decoder
+	for d.reader.def.Len() > 0 {
+		page := d.newPage()
+		if err := d.decodeSlots(min(d.reader.def.Len(), batchEntries)); err != nil {
+			return err
+		}
+		for _, slot := range page.slots {
+			if slot < nullSlot {
+				visit(page.values.value(slot))
+			}
 		}
 	}
-	return nil
+	return d.reader.finish()
 }

@@ -139,7 +139,7 @@ func (in *inputs) convertVariant(rg RowGroup, origin schema.Origin) ([][]column.
 
 // maxDecodedBytes limits one column of a batch, which may be much larger than estimated.
 func maxDecodedBytes(o column.Options) int64 {
-	return min(math.MaxInt32, 2*cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes)+decodedBatchBytes)
+	return min(math.MaxInt32, 2*o.InputPageLimit()+decodedBatchBytes)
 }
 
 // Decode calls visit for consecutive batches of the file's rows, with a vector for each column of the

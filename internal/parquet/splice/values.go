@@ -71,10 +71,10 @@ func (f *File) forEachPage(offset, size int64, o column.Options, visit func(parq
 			return err
 		}
 		if h, n, headerErr := parquet.ReadPageHeader(buffered); headerErr == nil {
-			if limit := cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes); int64(h.Compressed) > limit && int64(h.Compressed) <= size {
-				return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("a page of %d bytes", h.Compressed)}
+			if int64(h.Compressed) > o.InputPageLimit() && int64(h.Compressed) <= size {
+				return &column.PageSizeError{Bytes: int64(h.Compressed)}
 			}
-			fill(min(int64(n)+int64(h.Compressed), maxPageHeaderBytes+cmp.Or(o.MaxInputPageBytes, parquet.MaxPageBytes)))
+			fill(min(int64(n)+int64(h.Compressed), maxPageHeaderBytes+o.InputPageLimit()))
 		}
 
 		page, parseErr := parquet.ParsePage(buffered)

@@ -184,8 +184,8 @@ var rewriteGuards = []guard{
 	{
 		name:        "a moved page has the bytes of the input's page",
 		file:        "internal/parquet/audit/unchanged.go",
-		snippet:     "if !found || (digest != p.digest(c) &&",
-		replacement: "if !found || (false &&",
+		snippet:     "found && (digest == p.digest(c) ||",
+		replacement: "found && (true ||",
 		test:        "TestVerify_DetectsWriterBugs",
 		pkg:         "cmd/compactor",
 	},
@@ -232,6 +232,22 @@ var rewriteGuards = []guard{
 		snippet:     "rg = rg.Untrusted()",
 		replacement: "_ = rg",
 		test:        "TestVerify_ReplacesWrongStatisticsOfInput",
+	},
+	{
+		name:        "a page is limited by the memory that decoding it takes",
+		file:        "internal/parquet/column/pagememory.go",
+		snippet:     "+int64(p.NumValues())*parquet.BytesPerDecodedValue(",
+		replacement: "+0*parquet.BytesPerDecodedValue(",
+		test:        "TestSource_CountsValuesThatAreDecodedAtOnce",
+		pkg:         "internal/parquet/column",
+	},
+	{
+		name:        "a row is limited by the memory that decoding it takes",
+		file:        "internal/parquet/column/decoder.go",
+		snippet:     "size > d.maxPageBytes {",
+		replacement: "false && size > d.maxPageBytes {",
+		test:        "TestDecoder_RejectsHugeClaimsWithoutAllocating",
+		pkg:         "internal/parquet/column",
 	},
 	{
 		name:        "a group that would grow many times is skipped",
