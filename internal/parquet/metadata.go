@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/parquet-go/parquet-go/encoding/thrift"
@@ -24,6 +25,19 @@ const (
 	FixedLenByteArray
 )
 
+// String returns the type's name in parquet.thrift, or its number if it has none.
+func (t Type) String() string {
+	return nameOf(t, "BOOLEAN", "INT32", "INT64", "INT96", "FLOAT", "DOUBLE", "BYTE_ARRAY", "FIXED_LEN_BYTE_ARRAY")
+}
+
+// nameOf returns the name of a member of an enum whose values start at 0, or else its number.
+func nameOf[E ~int32](member E, names ...string) string {
+	if member < 0 || int(member) >= len(names) {
+		return strconv.Itoa(int(member))
+	}
+	return names[member]
+}
+
 // Repetition is the repetition type of a schema element.
 type Repetition int32
 
@@ -42,12 +56,22 @@ const (
 	Plain                Encoding = 0
 	PlainDictionary      Encoding = 2
 	RLE                  Encoding = 3
+	BitPacked            Encoding = 4 // deprecated; older writers list it for columns without levels
 	DeltaBinaryPacked    Encoding = 5
 	DeltaLengthByteArray Encoding = 6
 	DeltaByteArray       Encoding = 7
 	RLEDictionary        Encoding = 8
 	ByteStreamSplit      Encoding = 9
 )
+
+// String returns the encoding's name in parquet.thrift, or its number if it has none.
+func (e Encoding) String() string {
+	return nameOf(e, "PLAIN", "GROUP_VAR_INT", "PLAIN_DICTIONARY", "RLE", "BIT_PACKED", "DELTA_BINARY_PACKED", "DELTA_LENGTH_BYTE_ARRAY",
+		"DELTA_BYTE_ARRAY", "RLE_DICTIONARY", "BYTE_STREAM_SPLIT", "ALP")
+}
+
+// IsKnown reports whether e is one of this package's constants.
+func (e Encoding) IsKnown() bool { return e == Plain || (e >= PlainDictionary && e <= ByteStreamSplit) }
 
 // IsDictionary reports whether values are indices into a dictionary.
 func (e Encoding) IsDictionary() bool { return e == PlainDictionary || e == RLEDictionary }

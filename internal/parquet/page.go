@@ -186,7 +186,7 @@ func checkDictionaryPage(p *Page) error {
 		return fmt.Errorf("%w: negative dictionary entry count %d", ErrCorrupt, d.NumValues)
 	}
 	if d.Encoding != Plain && d.Encoding != PlainDictionary {
-		return &UnsupportedError{Rule: RuleValues, Detail: fmt.Sprintf("dictionary page encoding %d", d.Encoding)}
+		return &UnsupportedError{Rule: RuleValues, Detail: fmt.Sprintf("dictionary page encoding %s", d.Encoding)}
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func checkDataPage(p *Page, desc ColumnDescriptor, hasDictionary bool) error {
 
 	if d := p.Header.Data; d != nil {
 		if (desc.MaxRep > 0 && d.Repetition != RLE) || (desc.MaxDef > 0 && d.Definition != RLE) {
-			return &UnsupportedError{Rule: RuleLevels, Detail: fmt.Sprintf("encodings %d and %d", d.Repetition, d.Definition)}
+			return &UnsupportedError{Rule: RuleLevels, Detail: fmt.Sprintf("encodings %s and %s", d.Repetition, d.Definition)}
 		}
 	}
 
@@ -244,7 +244,7 @@ func checkEncoding(e Encoding, desc ColumnDescriptor, hasDictionary bool) error 
 		supported = desc.Type != Boolean && desc.Type != ByteArray && desc.Type != Int96
 	}
 	if !supported {
-		return &UnsupportedError{Rule: RuleValues, Detail: fmt.Sprintf("encoding %d for physical type %d", e, desc.Type)}
+		return &UnsupportedError{Rule: RuleValues, Detail: fmt.Sprintf("encoding %s for physical type %s", e, desc.Type)}
 	}
 	return nil
 }

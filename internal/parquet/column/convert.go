@@ -69,7 +69,7 @@ func newConversion(from parquet.Type, to parquet.ColumnDescriptor, c parquet.Con
 			return binary.LittleEndian.AppendUint32(out[:0], uint32(short)), err
 		}, nil
 	default:
-		return nil, fmt.Errorf("%w: cannot convert physical type %d to %d", parquet.ErrCorrupt, from, to.Type)
+		return nil, fmt.Errorf("%w: cannot convert physical type %s to %s", parquet.ErrCorrupt, from, to.Type)
 	}
 }
 

@@ -44,7 +44,8 @@ func (o Options) allowsPage(desc parquet.ColumnDescriptor, kind parquet.PageType
 // AllowsChunk reports whether the output may have all pages of a chunk, as far as its footer shows.
 func (o Options) AllowsChunk(desc parquet.ColumnDescriptor, m *parquet.ColumnMetaData) bool {
 	isRejected := func(s parquet.PageEncodingStats) bool { return s.Count > 0 && !o.allowsPage(desc, s.Type, s.Encoding) }
-	return SpecialEncodings(m)&^o.allowedEncodings() == 0 && !slices.ContainsFunc(m.EncodingStats, isRejected)
+	isUnknown := func(e parquet.Encoding) bool { return !e.IsKnown() }
+	return SpecialEncodings(m)&^o.allowedEncodings() == 0 && !slices.ContainsFunc(m.Encodings, isUnknown) && !slices.ContainsFunc(m.EncodingStats, isRejected)
 }
 
 // ExpandsDeltas reports whether values in the given encodings lose a delta encoding in the output. They can then

@@ -91,7 +91,7 @@ func (f *Fill) apply(page *Vector, firstRow int64, values *pool) error {
 	perRow := f.Int64ForRow != nil
 	switch {
 	case perRow && page.desc.Type != parquet.Int64:
-		return fmt.Errorf("%w: cannot fill physical type %d with INT64 values", parquet.ErrCorrupt, page.desc.Type)
+		return fmt.Errorf("%w: cannot fill physical type %s with INT64 values", parquet.ErrCorrupt, page.desc.Type)
 	case !perRow && values.width > 0 && len(f.Value) != values.width:
 		return fmt.Errorf("%w: fill value has length %d, expected %d", parquet.ErrCorrupt, len(f.Value), values.width)
 	case !perRow:

@@ -108,9 +108,6 @@ func isDictionaryEncoded(m *parquet.ColumnMetaData) bool {
 		})
 	}
 	return !slices.ContainsFunc(m.Encodings, func(e parquet.Encoding) bool {
-		return !e.IsDictionary() && e != parquet.RLE && e != bitPacked
+		return !e.IsDictionary() && e != parquet.RLE && e != parquet.BitPacked
 	})
 }
-
-// bitPacked is the deprecated level encoding. Older writers list it for columns without levels.
-const bitPacked parquet.Encoding = 4
