@@ -23,7 +23,7 @@
 //   - Levels, dictionary indices and booleans use the RLE/bit-packing hybrid (Encodings.md).
 //   - DELTA_BINARY_PACKED, DELTA_LENGTH_BYTE_ARRAY and DELTA_BYTE_ARRAY consist of deltas, lengths
 //     and bytes (Encodings.md). The bytes are copied without interpretation.
-//   - Bounds use the type's sort order (parquet.thrift, ColumnOrder). Bounds are not trusted if
-//     they are inexact, NaN or the wrong size, or if the column has no column order. The deprecated
+//   - Bounds use the type's sort order or the IEEE 754 total order (parquet.thrift, ColumnOrder). Bounds are not
+//     trusted if they are inexact, NaN or the wrong size, or if the column has no column order. The deprecated
 //     min and max fields have no defined order and are ignored.
 package parquet

@@ -177,8 +177,15 @@ func (u TimeUnit) Duration() time.Duration {
 // ColumnOrder is the field id of the ColumnOrder union.
 type ColumnOrder = Member
 
-// TypeDefinedOrder is the order that a column's type defines.
-const TypeDefinedOrder ColumnOrder = 1
+// The column orders that compactor reads. It writes only TypeDefinedOrder, because readers ignore the bounds in an order
+// that they do not know.
+const (
+	// TypeDefinedOrder is the order that a column's type defines.
+	TypeDefinedOrder ColumnOrder = 1
+	// TotalOrder is the IEEE 754 total order of floating-point columns. Its bounds differ from those of TypeDefinedOrder
+	// in two ways: a zero has the sign that the values have, and the bounds are NaNs if all values are.
+	TotalOrder ColumnOrder = 2
+)
 
 // LogicalType is a logical type annotation. Kind determines which other fields apply.
 type LogicalType struct {

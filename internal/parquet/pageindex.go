@@ -63,6 +63,23 @@ func ReadColumnIndex(b []byte) (*ColumnIndex, error) {
 // Append appends the serialized index to b.
 func (c *ColumnIndex) Append(b []byte) []byte { return appendThrift(b, c) }
 
+// ToTypeDefinedOrder converts the index of a floating-point chunk without NaNs from TotalOrder. A lower bound of zero becomes
+// -0, and an upper bound +0. That keeps the bounds of the pages in their order. It reports false, and leaves the index
+// invalid, if a page has NaNs after all or an invalid bound.
+func (c *ColumnIndex) ToTypeDefinedOrder(desc ColumnDescriptor) bool {
+	for i, isNull := range c.NullPages {
+		if isNull {
+			continue
+		}
+		hasNaNs := c.NaNCounts != nil && c.NaNCounts[i] != 0
+		if hasNaNs || !isValidBound(desc, c.Min[i]) || !isValidBound(desc, c.Max[i]) {
+			return false
+		}
+		c.Min[i], c.Max[i] = normalizeZero(desc, c.Min[i], true), normalizeZero(desc, c.Max[i], false)
+	}
+	return true
+}
+
 // ForIndex returns a summary that is valid only for NewColumnIndex and does not retain long bounds.
 // The exact bounds of pages with one long value each are twice as large as the decoded chunk.
 func (s Summary) ForIndex(desc ColumnDescriptor) Summary {

@@ -41,6 +41,12 @@ func (m *FileMetaData) HasOrderedBounds(leaf int, s *Statistics) bool {
 	return marksTruncation || max(len(s.Min), len(s.Max)) <= maxTrinoExactBytes
 }
 
+// HasTotalOrder reports whether the statistics of a leaf column are in TotalOrder, and have the NaN count which that order
+// requires. Any writer of that order leaves NaNs out of the bounds of other values.
+func (m *FileMetaData) HasTotalOrder(leaf int, desc ColumnDescriptor, s *Statistics) bool {
+	return leaf < len(m.ColumnOrders) && m.ColumnOrders[leaf] == TotalOrder && desc.IsFloat() && s != nil && s.NaNCount != nil
+}
+
 // WritesTrustedBounds reports whether a writer is known to produce correct bounds for
 // floating-point and byte array decimal columns. Such a writer compares decimals numerically, and
 // either ignores NaN, omits the bounds or writes NaN as a bound. Other writers compare with NaN, so

@@ -25,6 +25,8 @@ type chunkCheck struct {
 	chunk *columnChunk
 	// hasOrder is set if bounds are in the order of the leaf's kind. Readers ignore the others.
 	hasOrder bool
+	// hasTotalOrder is set if readers rely on the sign of a zero bound, and take a NaN bound to mean that all values are NaN.
+	hasTotalOrder bool
 	// mismatch receives the name of each structure that is wrong.
 	mismatch func(structure string)
 
@@ -42,7 +44,16 @@ type chunkCheck struct {
 func (f *File) newChunkCheck(g *rowGroup, leaf *node, mismatch func(structure string)) *chunkCheck {
 	orders := f.footer.ColumnOrders
 	hasOrder := leaf.leaf < len(orders) && orders[leaf.leaf].Value != nil && leaf.hasKindOrder()
-	return &chunkCheck{leaf: leaf, chunk: &g.Columns[leaf.leaf], hasOrder: hasOrder, mismatch: mismatch}
+	return &chunkCheck{leaf: leaf, chunk: &g.Columns[leaf.leaf], hasOrder: hasOrder, hasTotalOrder: f.hasTotalOrder(leaf), mismatch: mismatch}
+}
+
+// hasTotalOrder reports whether the bounds of a floating-point column are in the IEEE 754 total order.
+func (f *File) hasTotalOrder(leaf *node) bool {
+	if leaf.kind != floats || leaf.leaf >= len(f.footer.ColumnOrders) {
+		return false
+	}
+	_, isTotal := f.footer.ColumnOrders[leaf.leaf].Value.(*format.IEEE754TotalOrder)
+	return isTotal
 }
 
 // readIndexes reads the chunk's page indexes and Bloom filter, so that its pages are compared with them.
@@ -209,7 +220,16 @@ func (c *chunkCheck) admits(recorded statistics, actual summary) bool {
 	if !c.hasOrder || !actual.hasBounds() {
 		return true
 	}
+	if c.hasTotalOrder {
+		return c.isTotalOrderBound(recorded.Min, actual.min, -1) && c.isTotalOrderBound(recorded.Max, actual.max, 1)
+	}
 	return c.isBound(recorded.Min, actual.min, -1) && c.isBound(recorded.Max, actual.max, 1)
+}
+
+// isTotalOrderBound is like isBound for the IEEE 754 total order. v must not be NaN.
+func (c *chunkCheck) isTotalOrderBound(recorded []byte, v value, direction int) bool {
+	bound, isValid := c.leaf.parseValue(recorded)
+	return recorded == nil || (isValid && !isNaNKey(bound.number) && direction*floats.compare(bound, v) >= 0)
 }
 
 // isBound reports whether a recorded bound is absent, or equal to v or beyond it in the given direction.

@@ -59,6 +59,10 @@ func (f *File) describeChunk(g *rowGroup, leaf *node, c *columnHasher) (*copiedC
 
 	bounds, err := readIndex[format.ColumnIndex](f, chunk.ColumnIndexOffset, chunk.ColumnIndexLength)
 	if bounds != nil {
+		if f.hasTotalOrder(leaf) { // An output has the type-defined order, so its index must be the converted one.
+			setZeroSigns(leaf, bounds.MinValues, signBit)
+			setZeroSigns(leaf, bounds.MaxValues, 0)
+		}
 		parts := slices.Concat([]int64{int64(bounds.BoundaryOrder), int64(len(bounds.NullCounts))}, bounds.NullCounts, bounds.NaNCounts)
 		for _, isNull := range bounds.NullPages {
 			parts = append(parts, integerOf(isNull))
@@ -69,6 +73,18 @@ func (f *File) describeChunk(g *rowGroup, leaf *node, c *columnHasher) (*copiedC
 		out.columnIndex = hashIntegers(parts...)
 	}
 	return out, err
+}
+
+// signBit is the sign in the last byte of a floating-point number.
+const signBit = 0x80
+
+// setZeroSigns replaces the zeros among the bounds of a floating-point column with zeros of the given sign.
+func setZeroSigns(leaf *node, bounds [][]byte, sign byte) {
+	for i, bound := range bounds {
+		if v, isValid := leaf.parseValue(bound); isValid && floatOf(v.number) == 0 {
+			bounds[i] = append(make([]byte, len(bound)-1), sign)
+		}
+	}
 }
 
 // summarizeFooter returns the summary that the statistics of a chunk imply, and reports whether they are complete.

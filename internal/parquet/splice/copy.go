@@ -203,6 +203,12 @@ func (rg RowGroup) copiedChunkMetadata(c schema.Column, o schema.Origin, opts *O
 	if err := rg.readIndexes(o.Source, out); err != nil {
 		return nil, err
 	}
+
+	// The output declares the type-defined order.
+	needsConversion := out.Index != nil && rg.File.Footer.HasTotalOrder(o.Source, c.Descriptor, meta.Statistics)
+	if needsConversion && !out.Index.ToTypeDefinedOrder(c.Descriptor) {
+		return nil, &parquet.UnsupportedError{Rule: RuleInvalidIndex}
+	}
 	return out, nil
 }
 

@@ -242,6 +242,9 @@ func (rg RowGroup) source(leaf int, o column.Options) (*column.Source, error) {
 func (rg RowGroup) hasTrustedBounds(c schema.Column, leaf int) bool {
 	footer := rg.File.Footer
 	meta := rg.metadata().Columns[leaf].Meta
+	if footer.HasTotalOrder(leaf, c.Descriptor, meta.Statistics) {
+		return true // parquet.SummaryOf converts such bounds.
+	}
 	if !footer.HasOrderedBounds(leaf, meta.Statistics) {
 		return false
 	}

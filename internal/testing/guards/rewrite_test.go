@@ -265,6 +265,14 @@ var rewriteGuards = []guard{
 		pkg:         "internal/engine",
 	},
 	{
+		name:        "a copied page index gets the output's column order",
+		file:        "internal/parquet/splice/copy.go",
+		snippet:     "if needsConversion &&",
+		replacement: "if false && needsConversion &&",
+		test:        "TestTotalOrder_CopiesInTypeDefinedOrder",
+		pkg:         "internal/engine",
+	},
+	{
 		name:        "UUID bounds that Iceberg Java misreads are omitted",
 		file:        "internal/parquet/statistics.go",
 		snippet:     "if len(lower) != size || len(upper) != size {",
