@@ -66,7 +66,7 @@ func TestEmbeddings_DuckDB(t *testing.T) {
 
 			results, err := New(Options{Memory: 200 * mib}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(o).Groups)
 			require.NoError(t, err)
-			assert.Regexp(t, `a page of 69\d{6} bytes, which needs 285 MiB of memory; raise --memory$`, results[0].Err)
+			assert.Regexp(t, `a page of 69\d{6} bytes; raise --memory to at least 285MiB$`, results[0].Err)
 
 			res := rewriteWith(t, e.Load(), e.plan(o), Options{Memory: 285 * mib})[0]
 

@@ -65,9 +65,16 @@ func (w *groupWriter) fillSorter(ctx context.Context, sorter *splice.Sorter, row
 		defer w.share.inputs.Release(p.cost)
 
 		// A sort moves no pages, so the inputs can be hashed while the sorter decodes them. Its error takes precedence.
+		hashing, stopHashing := context.WithCancel(ctx)
+		defer stopHashing()
 		hashed := make(chan error, 1)
-		go func() { hashed <- w.reader.hasher.addLoaded(ctx, p.complete, nil) }()
-		return cmp.Or(sorter.Add(ctx, p.rowGroups), <-hashed)
+		go func() { hashed <- w.reader.hasher.addLoaded(hashing, p.complete, nil) }()
+
+		err := sorter.Add(ctx, p.rowGroups)
+		if err != nil {
+			stopHashing()
+		}
+		return cmp.Or(err, <-hashed)
 	}
 	for rg := range rowGroups {
 		w.pending.add(rg.RowGroup)

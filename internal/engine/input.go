@@ -17,7 +17,6 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/audit"
-	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/store/tableio"
@@ -337,11 +336,11 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 	return rg.CheckConstants(r.files.Options)
 }
 
-// checkFits returns a parquet.UnsupportedError if loading any of rowGroups would take more memory than limits.input.
+// checkFits returns a rowGroupSizeError if loading any of rowGroups would take more memory than limits.input.
 func checkFits(limits groupMemory, rowGroups ...splice.RowGroup) error {
 	for _, rg := range rowGroups {
 		if rg.LoadBytes() > limits.input {
-			return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("%d bytes", rg.LoadBytes())}
+			return &rowGroupSizeError{rg.LoadBytes()}
 		}
 	}
 	return nil

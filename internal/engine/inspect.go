@@ -265,7 +265,7 @@ func newSkippedFile(f snapshot.File, err error) SkippedFile {
 	}
 	switch ruleOf(err) {
 	case column.RuleMemory:
-		err = withMemoryAdvice(err)
+		err = fmt.Errorf("%w; raise --memory", err)
 	case schema.RuleUnmapped:
 		err = fmt.Errorf("%w; to keep its values, map that name to a new or an existing column in the table property %s, as Spark's ADD COLUMN does; "+
 			"to discard them, add and map a column, and then drop it", err, table.DefaultNameMappingKey)

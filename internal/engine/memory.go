@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/parquet"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
@@ -99,14 +100,28 @@ func (r *Rewriter) maxGroupMemory() int64 {
 	return cmp.Or(r.opts.Memory, retryMemoryFactor*defaultGroupMemory) * planner.LivePercent / 100
 }
 
-// withMemoryAdvice adds the remedy to an error about a lack of memory. For a page, it includes the least Options.Memory
-// with which a group admits that page.
-func withMemoryAdvice(err error) error {
+// rowGroupSizeError means that an input row group exceeds groupMemory.input. It wraps a parquet.UnsupportedError with
+// column.RuleMemory.
+type rowGroupSizeError struct{ bytes int64 }
+
+func (e *rowGroupSizeError) Error() string { return e.Unwrap().Error() }
+
+func (e *rowGroupSizeError) Unwrap() error {
+	return &parquet.UnsupportedError{Rule: column.RuleMemory, Detail: fmt.Sprintf("%d bytes", e.bytes)}
+}
+
+// withNeededMemory completes the advice "raise --memory" at the end of a SkippedFile's error, if a page or a row group of
+// a known size is the cause. It inverts the limits that reserveGroupMemory computes. Other errors are returned as they are.
+func (r *Rewriter) withNeededMemory(err error) error {
+	var live int64
 	if page, ok := errors.AsType[*column.PageSizeError](err); ok {
-		needed := planner.WithGCHeadroom(column.PageCopies * page.Bytes)
-		err = fmt.Errorf("%w, which needs %d MiB of memory", err, needed>>20+1)
+		live = column.PageCopies * page.Bytes
+	} else if rowGroup, ok := errors.AsType[*rowGroupSizeError](err); ok {
+		live = rowGroup.bytes + fetchReserveBytes + minWorkBytes
+	} else {
+		return err
 	}
-	return fmt.Errorf("%w; raise --memory", err)
+	return fmt.Errorf("%w to at least %dMiB", err, (r.opts.Reserved+planner.WithGCHeadroom(live))>>20+1)
 }
 
 // reserveGroupMemory waits for the memory to rewrite g, and divides it among the stages of the rewrite. least is the

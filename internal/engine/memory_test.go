@@ -233,12 +233,15 @@ func TestMemory_ManyEqualityDeletes(t *testing.T) {
 func TestMemory_PageTooLarge(t *testing.T) {
 	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	e.appendValues(1, strings.Repeat("a", 24*mib))
+	plan := e.plan(planner.Options{RewriteAll: true})
 
-	r := New(Options{Memory: minGroupMemory, Parallel: 4})
-	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
+	r := New(Options{Memory: 102 * mib, Reserved: 100 * mib, Parallel: 4})
+	results, err := r.Rewrite(t.Context(), e.Load(), tableio.New(), plan.Groups)
 	require.NoError(t, err)
 	require.Error(t, results[0].Err)
-	assert.Regexp(t, "raise --memory$", results[0].Err.Error(), "the only group already has all the memory")
+	assert.Regexp(t, "raise --memory to at least 203MiB$", results[0].Err.Error(), "the only group already has all the memory")
+
+	rewriteOnly(t, e.Load(), plan, New(Options{Memory: 103 * mib, Parallel: 4}))
 }
 
 func TestMemory_DictionariesThatCannotBeMerged(t *testing.T) {

@@ -30,6 +30,8 @@ type Options struct {
 	// Memory is the limit in bytes for all concurrent groups together, or 0 for no limit. The caller
 	// must also set the Go runtime's memory limit, or garbage can grow the heap beyond it.
 	Memory int64
+	// Reserved is the part of --memory, in bytes, that Memory does not include. Messages add it to the memory that a file needs.
+	Reserved int64
 	// Parallel is the number of groups rewritten concurrently. Values below 1 mean 1.
 	Parallel int
 	// Verify extends the checks to what they otherwise do not read: row groups that the object store copies, groups that
@@ -264,7 +266,7 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 				Msg("group starts again with more memory, so fewer groups run concurrently")
 			continue
 		case rule == splice.RuleTooManyRuns, rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0:
-			return withMemoryAdvice(err)
+			return fmt.Errorf("%w; raise --memory", err)
 		}
 		if err := r.skipUnusable(ctx, src, res, err); err != nil {
 			return err
@@ -282,6 +284,10 @@ func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *R
 	}
 	if len(skipped) == 0 {
 		return cause
+	}
+
+	for i := range skipped {
+		skipped[i].Err = r.withNeededMemory(skipped[i].Err)
 	}
 	return res.skip(skipped)
 }

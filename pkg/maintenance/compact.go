@@ -279,6 +279,7 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 	bars := &groupProgress{sink: r.Progress, table: t.Name, open: map[string]*progress.Task{}}
 	rewriter := engine.New(engine.Options{
 		Memory:         max(0, t.Memory-o.Plan.Reserved),
+		Reserved:       o.Plan.Reserved,
 		Parallel:       r.Budget.ParallelGroups,
 		TempDir:        r.Budget.TempDir,
 		TempSpace:      r.Budget.TempSpace,
