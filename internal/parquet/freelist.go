@@ -19,6 +19,7 @@ func (l *FreeList[T]) Take() (item T, ok bool) {
 		return item, false
 	}
 	item = l.free[n-1]
+	clear(l.free[n-1:]) // An item that is never put back must be collectable.
 	l.free = l.free[:n-1]
 	return item, true
 }
