@@ -16,6 +16,7 @@ import (
 	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/audit"
+	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 )
 
@@ -214,7 +215,7 @@ func (m *hashMemory) reserve(ctx context.Context, bytes int64) (release func(), 
 	m.used += bytes
 	if needed := min(m.used, m.pages.Size()); m.used > usualHashBytes && needed > m.held {
 		m.release()
-		if err := m.pages.Acquire(ctx, needed); err != nil {
+		if err := column.AcquirePageMemory(ctx, m.pages, needed); err != nil {
 			return nil, err
 		}
 		m.held = needed

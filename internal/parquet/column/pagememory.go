@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 
+	"compactor/internal/parallel"
 	"compactor/internal/parquet"
 )
 
@@ -16,6 +18,8 @@ const (
 	ordinaryPageBytes = 4 << 20
 	// entryBytes is the memory for decoding and encoding an entry of a batch, apart from its value.
 	entryBytes = 32
+	// collectionDivisor gives the part of Options.PageMemory above which a reservation starts with a garbage collection.
+	collectionDivisor = 4
 )
 
 // PageSizeError means that a page exceeds Options.MaxInputPageBytes. It wraps a parquet.UnsupportedError with RuleMemory.
@@ -68,6 +72,20 @@ func decodingBytes(inputs ...Input) (largest int64) {
 	return largest
 }
 
+// AcquirePageMemory waits for bytes of memory, which is an Options.PageMemory. The caller must release them.
+//
+// The buffers of earlier large pages are garbage by then, but the runtime collects it only after an allocation has exceeded
+// its limit. If a few such buffers would use up its headroom, AcquirePageMemory therefore collects them first.
+func AcquirePageMemory(ctx context.Context, memory *parallel.Semaphore, bytes int64) error {
+	if err := memory.Acquire(ctx, bytes); err != nil {
+		return err
+	}
+	if bytes > memory.Size()/collectionDivisor {
+		runtime.GC()
+	}
+	return nil
+}
+
 // reservePages waits until Options.PageMemory has room for decoding pages of the given size. The caller must call
 // release, and must not reserve again before that. A holder then never waits for another, so the wait always ends.
 //
@@ -77,6 +95,6 @@ func (o Options) reservePages(bytes int64) (release func()) {
 		return func() {}
 	}
 	reserved := min(PageCopies*bytes, o.PageMemory.Size())
-	_ = o.PageMemory.Acquire(context.Background(), reserved) // It fails only if the context ends.
+	_ = AcquirePageMemory(context.Background(), o.PageMemory, reserved) // It fails only if the context ends.
 	return func() { o.PageMemory.Release(reserved) }
 }
