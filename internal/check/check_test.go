@@ -120,7 +120,7 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 				require.Equal(t, check.Broken, rep.Status, rep.Text(true))
 				for _, got := range rep.Findings {
 					assert.Equal(t, []any{c.Kind, file, c.Repairable}, []any{got.Kind, got.File, got.Repairable}, got.Message)
-					assert.Equal(t, c.Kind != check.StalePointer, strings.Contains(got.Fix, "compactor repair ns.t"), got.Fix)
+					assert.Contains(t, got.Fix, "compactor repair ns.t")
 				}
 			})
 		}
