@@ -225,7 +225,7 @@ func TestLakekeeper_CABundleWithoutConfigurationFile(t *testing.T) {
 
 func TestStatistics_ReplacedOnEveryCatalog(t *testing.T) {
 	t.Parallel()
-	testenv.EachCatalog(t, func(t *testing.T, lake *testenv.Lake) {
+	replace := func(t *testing.T, lake *testenv.Lake) {
 		f := newFixtureOn(t, lake)
 		tabletest.AppendFiles(t, f.create(), 2, 2)
 
@@ -241,7 +241,9 @@ func TestStatistics_ReplacedOnEveryCatalog(t *testing.T) {
 			require.Contains(t, f.objects(), stored[0].StatisticsPath)
 		}
 		require.Equal(t, "nothing-to-do", f.runOnTable("statistics").step(t).Status)
-	})
+	}
+	testenv.EachCatalog(t, replace)
+	t.Run("old lakekeeper", func(t *testing.T) { replace(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{IsOld: true})) })
 }
 
 func TestStatistics_IgnoredCommitIsNotReportedAsDone(t *testing.T) {
