@@ -267,7 +267,10 @@ linters:
             - pkg: compactor/cmd
               desc: libraries must not depend on commands
     forbidigo:
+      analyze-types: true
       forbid:
+        - pattern: ^(store\.FS\.(Remove|DeleteFiles|TryDelete)|trash\.Trash\.(Move|Purge))$
+          msg: delete a table's files through gc.otherUsers, which asks who else needs them
         - pattern: ^os\.Exit$
           msg: only main.go may exit; return an error
         - pattern: ^time\.Sleep$
@@ -317,6 +320,10 @@ linters:
         linters: [forbidigo]
         text: os\.Exit
         # Only main may exit the process.
+      - path: _test\.go|internal/(testing|store|trash)/|internal/gc/(otherusers_delete|delete)\.go|internal/catalog/metastore/commit\.go|cmd/compactor/internal/doctor/|pkg/rewrite/fileio\.go
+        linters: [forbidigo]
+        text: gc\.otherUsers
+        # These implement deletes, or delete only probes, records and the outputs of a commit that was not applied.
 formatters:
   enable: [gofmt, gci]
   settings:

@@ -78,12 +78,8 @@ type Cleanup struct {
 	// recordErr is why the latest update of _compactor/cleanup.json failed, or nil.
 	recordErr error
 
-	// verdict is the result of CheckOwnership. It lists the metadata files that another catalog may use.
-	verdict ownership.Verdict
-	// neighbors and importers find the other tables that use the table's files. They are nil until CheckOwnership has
-	// passed for a step that deletes.
-	neighbors *ownership.Neighbors
-	importers *importers
+	// others knows who else uses the table's files. It is nil until CheckOwnership has passed.
+	others *otherUsers
 	// predicted holds the manifests that Predict has read, so that the next Sweep need not read them again.
 	predicted *reachability
 	trash     *trash.Trash
@@ -106,7 +102,7 @@ func NewCleanup(owner *ownership.Checker, o CleanupOptions, log zerolog.Logger) 
 
 // Notes returns messages for the step's report. They explain why files were kept, or why files were deleted at once
 // although the options ask for the trash.
-func (c *Cleanup) Notes() []string { return slices.Concat(c.notes, c.importers.notes()) }
+func (c *Cleanup) Notes() []string { return slices.Concat(c.notes, c.others.notes()) }
 
 // Advice returns advice for the operator about files of expired snapshots that were kept because they are outside the
 // directories in which compactor may delete. It covers the files of this run and of earlier runs, and is the zero value
@@ -239,22 +235,19 @@ func (c *Cleanup) CheckOwnership(ctx context.Context, tbl *table.Table, commits 
 		return err
 	}
 	deletes := !c.opts.isForbidden(files)
-	if c.verdict, err = c.owner.Check(ctx, tbl, ownership.Request{Commits: commits, Deletes: deletes}); err != nil || !deletes {
+	c.others, err = findOtherUsers(ctx, c.owner, tbl, ownership.Request{Commits: commits, Deletes: deletes}, c.opts.DryRun)
+	if err != nil || !deletes {
 		return err
 	}
 	if err := checkLocation(ctx, c.owner, files, tbl); err != nil {
 		return err
 	}
 
-	if c.verdict.HasAbandonedOutputs {
+	if c.others.verdict.HasAbandonedOutputs {
 		c.note("kept the files that an interrupted compaction has written; orphan removal deletes them")
 	}
-
-	if c.neighbors, err = c.owner.Search(ctx, tbl, ownership.Nearest); err != nil {
-		return err
-	}
-	c.importers = newImporters(c.owner, files, tbl, c.opts.DryRun)
-	return nil
+	_, err = c.others.searchCatalog(ctx)
+	return err
 }
 
 // Predict counts the files that Sweep would delete once the expiring snapshots are removed from tbl, and lists the
@@ -355,7 +348,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 
 	// An unresolved version may have been a commit in progress. That commit has succeeded or failed by now, so check
 	// again.
-	if len(c.verdict.Unresolved) > 0 {
+	if c.others != nil && len(c.others.verdict.Unresolved) > 0 {
 		if err := c.CheckOwnership(ctx, current, false); err != nil {
 			return err
 		}
@@ -396,7 +389,7 @@ func (c *Cleanup) sweep(ctx context.Context) error {
 		return nil
 	}
 	for _, r := range ready {
-		r.KeptFor = c.verdict.UnresolvedFiles()
+		r.KeptFor = c.others.verdict.UnresolvedFiles()
 	}
 	c.save(ctx, current, ready...)
 	return nil

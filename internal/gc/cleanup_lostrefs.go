@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
 	"compactor/internal/outcome"
+	"compactor/internal/store"
 	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 )
@@ -68,10 +70,32 @@ func (c *Cleanup) releaseLostRefs(ctx context.Context, current *table.Table) err
 	return nil
 }
 
-// lostSnapshots returns the snapshots of the lost refs, with only their IDs and manifest lists.
-func (c *Cleanup) lostSnapshots() (snapshots []table.Snapshot) {
+// lostRefs returns the lost refs that await recovery, including those that the record does not have yet.
+func (c *Cleanup) lostRefs() (refs []namedRef) {
 	for _, r := range c.lost {
-		snapshots = append(snapshots, table.Snapshot{SnapshotID: r.LostRef.SnapshotID, ManifestList: r.LostRef.ManifestList})
+		refs = append(refs, *r.LostRef)
 	}
-	return snapshots
+	return refs
+}
+
+// readLostRefs returns the lost refs in tbl's _compactor/cleanup.json that await recovery, except for those named in
+// accepted.
+func readLostRefs(ctx context.Context, tbl *table.Table, files *store.FS, accepted []string) (refs []namedRef, _ error) {
+	_, pending, err := readPendingDeletes(ctx, tbl)
+	if err != nil {
+		return nil, fmt.Errorf("look up lost branches and tags: %w", err)
+	}
+	for _, r := range pending {
+		if r.LostRef == nil || r.TableUUID != catalog.IdentityOf(tbl).UUID() || slices.Contains(accepted, r.LostRef.Name) {
+			continue
+		}
+		isKept, err := r.LostRef.awaitsRecovery(tbl, files)
+		if err != nil {
+			return nil, err
+		}
+		if isKept {
+			refs = append(refs, *r.LostRef)
+		}
+	}
+	return refs, nil
 }

@@ -42,8 +42,8 @@ func TestDryRun_LogsPathsBeyondReportLimit(t *testing.T) {
 	var log bytes.Buffer
 	var files result.FileSweep
 	plan := sweep{
-		log: zerolog.New(&log), storage: s.FS(t.Context(), nil), current: tbl,
-		statistics: paths, guests: newGuestFiles(nil), scan: &reachability{},
+		log: zerolog.New(&log), storage: s.FS(t.Context(), map[string]string{store.PropDeleteEnabled: "false"}), current: tbl,
+		statistics: paths, scan: &reachability{},
 	}
 	require.NoError(t, plan.list(t.Context(), &files))
 	require.Len(t, paths, files.Planned)

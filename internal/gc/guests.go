@@ -20,23 +20,14 @@ import (
 // operator has permitted deletes there.
 type guestFiles struct {
 	guests []ownership.Guest
-	hosts  *ownership.Hosts // nil if the catalog was not searched
+	hosts  *ownership.Hosts
 	refs   *references      // of all guests that were read so far
 	read   map[string]error // the result of reading each guest, by table name
 }
 
-func newGuestFiles(guests []ownership.Guest) *guestFiles {
-	return &guestFiles{guests: guests, refs: newReferences(nil), read: map[string]error{}}
-}
-
-// guestFilesOf returns the guestFiles of tbl in its directories roots. neighbors is nil if the catalog was not searched.
+// guestFilesOf returns the guestFiles of tbl in its directories roots.
 func guestFilesOf(neighbors *ownership.Neighbors, tbl *table.Table, roots []string) *guestFiles {
-	if neighbors == nil {
-		return newGuestFiles(nil)
-	}
-	g := newGuestFiles(neighbors.Guests(tbl, roots))
-	g.hosts = neighbors.Hosts(tbl)
-	return g
+	return &guestFiles{guests: neighbors.Guests(tbl, roots), hosts: neighbors.Hosts(tbl), refs: newReferences(nil), read: map[string]error{}}
 }
 
 // contains reports whether another table that writes to the same location references the file at path. It fails if such
@@ -56,9 +47,6 @@ func (g *guestFiles) contains(ctx context.Context, path string) (bool, error) {
 
 // findHost returns the name of a table that has the file at path in its directories and references it, or "".
 func (g *guestFiles) findHost(ctx context.Context, path string) (string, error) {
-	if g.hosts == nil {
-		return "", nil
-	}
 	for _, host := range g.hosts.Of(path) {
 		if err := g.load(ctx, host); err != nil {
 			return "", err

@@ -17,6 +17,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/store/records"
+	"compactor/internal/store/tableio"
 	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -25,13 +26,13 @@ import (
 // maxRecordedImporters limits how many names of _compactor/importers.json are used. The record is untrusted.
 const maxRecordedImporters = 1000
 
-// importers finds out whether another table has imported a file of this table, as with add_files. It sends no request
-// until a caller asks about a data file. It is not safe for concurrent use.
+// importers finds out whether another table has imported a file of this table, as with add_files, or has written it to
+// this table's location. It sends no request until a caller asks about a data file. It is not safe for concurrent use.
 //
 // A table that cannot be read may have imported any file, but one broken table must not stop the cleanup of all others.
 // The record _compactor/importers.json therefore names the tables that were last seen to use this table's directories.
 // Only those tables stop a removal while they are unreadable. They are also read first, and are found regardless of the
-// size of the catalog.
+// size of the catalog. Nothing but the record leads to a table that has since changed its write path.
 type importers struct {
 	owner  *ownership.Checker
 	tbl    *table.Table
@@ -40,8 +41,8 @@ type importers struct {
 
 	recorded []string             // the names in the record
 	read     []*ownership.Imports // the tables that were read so far, and have imports
-	// hasReadRecorded is true once read has the tables in the record, and hasReadAll once it has the other tables with
-	// a name mapping too.
+	// hasReadRecorded is true once read has the tables in the record, and hasReadAll once it has the tables of
+	// Checker.Importers too.
 	hasReadRecorded, hasReadAll bool
 
 	users      map[string]bool // the names of the tables for which a file was kept
@@ -75,11 +76,8 @@ func (im *importers) knownToUse(ctx context.Context, file string) (bool, error) 
 	if !im.isImportable(file) {
 		return false, nil
 	}
-	if !im.hasReadRecorded {
-		if err := im.readRecorded(ctx); err != nil {
-			return false, err
-		}
-		im.hasReadRecorded = true
+	if err := im.readRecorded(ctx); err != nil {
+		return false, err
 	}
 
 	users := ownership.UsersOf(im.read, file)
@@ -98,8 +96,33 @@ func (im *importers) isImportable(file string) bool {
 	return isColumnar || (!metadatafile.IsName(file) && !tablepath.InMetadataDir(im.tbl, file))
 }
 
-// readRecorded reads the record, and the tables that it names. An invalid record names no table.
+// remember reads the given tables, and records those that use this table's location.
+func (im *importers) remember(ctx context.Context, idents []table.Identifier) error {
+	if len(idents) == 0 {
+		return nil
+	}
+	if err := im.readRecorded(ctx); err != nil {
+		return err
+	}
+	return im.readTables(ctx, idents)
+}
+
+// RecordImporters adds the tables that the run has found to use tbl's location to its record of importers. A later run
+// then heeds them, even if its own search does not reach them.
+func RecordImporters(ctx context.Context, owner *ownership.Checker, tbl *table.Table, found []table.Identifier) error {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	return newImporters(owner, files, tbl, false).remember(ctx, found)
+}
+
+// readRecorded reads the record, and the tables that it names, unless it has done so before. An invalid record names no
+// table.
 func (im *importers) readRecorded(ctx context.Context) error {
+	if im.hasReadRecorded {
+		return nil
+	}
 	var names []string
 	if err := im.record.Read(ctx, &names); err != nil && !errors.Is(err, records.ErrInvalid) {
 		return fmt.Errorf("find the tables that have imported files: %w", err)
@@ -113,7 +136,9 @@ func (im *importers) readRecorded(ctx context.Context) error {
 			im.recorded = append(im.recorded, tablename.String(ident))
 		}
 	}
-	return im.readTables(ctx, idents)
+	err := im.readTables(ctx, idents)
+	im.hasReadRecorded = err == nil
+	return err
 }
 
 // readTables adds the imports of the given tables to im.read, and updates the record. It fails if one of the tables is
@@ -125,8 +150,9 @@ func (im *importers) readTables(ctx context.Context, idents []table.Identifier) 
 	}
 	read := slices.Concat(im.read, slices.DeleteFunc(found, func(imports *ownership.Imports) bool { return slices.Contains(im.read, imports) }))
 
-	// Only a complete read, or the table's absence, shows that a table no longer uses this table. Many tables may write
-	// to a location that the operator has added, so a file there does not suffice to enter the record.
+	// A table enters the record if it references a file in this table's location. It stays there while it is unreadable,
+	// or references a file in a location that the operator has added. Such a file alone does not put a table in the
+	// record, because many tables may write to that location.
 	var names, unreadable []string
 	var blocked error
 	for _, imports := range read {
@@ -169,11 +195,8 @@ func (im *importers) save(ctx context.Context, names []string) {
 	}
 }
 
-// notes returns messages for the step's report. im may be nil.
+// notes returns messages for the step's report.
 func (im *importers) notes() (notes []string) {
-	if im == nil {
-		return nil
-	}
 	if len(im.users) > 0 {
 		notes = append(notes, "kept files imported by "+textfmt.JoinTruncated(slices.Sorted(maps.Keys(im.users)))+
 			"; orphan removal frees them once no snapshot there needs them")

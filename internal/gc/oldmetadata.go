@@ -27,8 +27,8 @@ const duplicateSearchTimeout = 5 * time.Second
 // It is meant for catalogs where the client writes metadata files. A REST catalog does this on the server, and
 // iceberg-go does it only in Transaction.Commit, which compactor does not use.
 //
-// It deletes nothing if the table or the catalog forbids deletes, or if another catalog entry may use the files. Files
-// that remain, also after an error, are left to orphan removal.
+// It deletes nothing if the table or the catalog forbids deletes, or if another catalog entry may use the files. It
+// keeps a file that someone else needs. Files that remain, also after an error, are left to orphan removal.
 func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *table.Table, committed table.Metadata) error {
 	props := committed.Properties()
 	if !strings.EqualFold(props[table.MetadataDeleteAfterCommitEnabledKey], "true") || ownership.MayDelete(props) != nil {
@@ -60,20 +60,33 @@ func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *tabl
 		return nil
 	}
 
-	// An old version of this table can be the current version of a second registration.
-	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
-	defer cancelSearch()
-	if neighbors, err := owner.Search(searchCtx, base, ownership.Nearest); err != nil || neighbors.Doubt != "" {
-		return err
-	}
-
 	// Tables can share a directory, and a forged log could name another table's file. Only the file's contents show
 	// whose it is.
-	return parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, _ int, location string) error {
+	isOwn := make([]bool, len(dropped))
+	err = parallel.ForEach(ctx, defaultMetadataReads, dropped, func(_ context.Context, i int, location string) error {
 		doc, err := metadatafile.ReadHeader(files, location)
-		if err != nil || doc == nil || !doc.BelongsTo(base) {
-			return err
-		}
-		return files.Remove(location)
+		isOwn[i] = doc != nil && doc.BelongsTo(base)
+		return err
 	})
+	if err != nil {
+		return err
+	}
+	var own []string
+	for i, location := range dropped {
+		if isOwn[i] {
+			own = append(own, location)
+		}
+	}
+
+	// An old version of this table can be the current version of a second registration.
+	others, err := findOtherUsers(ctx, owner, base, ownership.Request{}, false)
+	if err != nil {
+		return err
+	}
+	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
+	defer cancelSearch()
+	if neighbors, err := others.searchCatalog(searchCtx); err != nil || neighbors.Doubt != "" {
+		return err
+	}
+	return failureOf(others.delete(ctx, own))
 }

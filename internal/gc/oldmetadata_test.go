@@ -120,7 +120,7 @@ func TestDeleteOldMetadata_NeedsPermissionAndCertainty(t *testing.T) {
 	f.RequireDeleted(before)
 
 	// The outage may hide a second registration, whose current version is the old file.
-	inOutage := ownership.NewChecker(ownership.Options{Catalog: catalogInListingOutage{f.Catalog}}, nil)
+	inOutage := ownership.NewChecker(ownership.Options{Catalog: catalogInListingOutage{f.Catalog}}, newOwnerOf(f).Reload)
 	require.NoError(t, gc.DeleteOldMetadata(t.Context(), inOutage, base, committed))
 	f.RequireDeleted(before)
 

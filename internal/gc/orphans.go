@@ -93,7 +93,7 @@ type OrphanOptions struct {
 //   - under a listed directory of this table and outside every other table's directories;
 //   - not referenced, under any spelling, by a snapshot, statistics entry or metadata log entry of the table as of the
 //     latest Recheck;
-//   - not in use by another catalog entry or imported by another table, as far as ownership.Checker and earlier repairs can tell;
+//   - not needed by anyone else (otherUsers);
 //   - not waiting to be committed by a streaming writer;
 //   - neither a version hint nor hidden;
 //   - a kind of file that Iceberg writes, unless IncludeOtherFiles is set; and
@@ -115,7 +115,7 @@ type Orphans struct {
 	history     refHistory
 	lostRefs    []namedRef              // the lost refs that _compactor/cleanup.json lists
 	uncommitted map[tablepath.Hash]bool // files that a streaming writer may still commit
-	importers   *importers              // the tables that may have imported orphans; nil before the listing
+	others      *otherUsers             // nil while there are no orphans
 
 	// orphans queues the files to delete. They leave the queue for batch or, on their way to the trash, for unstaged.
 	orphans *fileQueue
@@ -155,7 +155,7 @@ func (o *Orphans) Counts() result.Orphans {
 
 // Notes returns messages for the step's report, such as why some unreferenced files were kept. They require no action.
 func (o *Orphans) Notes() []string {
-	notes := slices.Concat(o.notes, o.importers.notes())
+	notes := slices.Concat(o.notes, o.others.notes())
 	if o.archived == 0 {
 		return notes
 	}
@@ -250,9 +250,6 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 		return err
 	}
 	o.keepOtherFiles(o.tbl)
-	if err := o.keepImported(ctx); err != nil {
-		return err
-	}
 	if err := o.keepUncommitted(ctx, l); err != nil {
 		return err
 	}
@@ -282,9 +279,8 @@ func (o *Orphans) search(ctx context.Context, tbl *table.Table) error {
 		o.countOrphans(l, otherTrees, others.Predecessors)
 	}
 
-	// A file stays an orphan for as long as its importer needs it, so look at the known importers before the catalog.
-	o.importers = newImporters(o.owner, o.storage, o.tbl, o.opts.DryRun)
-	if err := o.keepForImporters(ctx, o.importers.knownToUse); err != nil {
+	// A file stays an orphan for as long as someone else needs it, so look at the known users before the catalog.
+	if err := o.keepUsed(ctx, o.others.recordedUserOf); err != nil {
 		return err
 	}
 
@@ -332,19 +328,45 @@ func (o *Orphans) list(ctx context.Context, tbl *table.Table) (*listing, error) 
 // orphans. It returns an error if another table may use the files, if a live file is missing, if too many files look
 // like orphans, or if a branch or tag was lost. predecessors are the earlier tables in this location.
 //
-// It also takes the files that other tables have imported out of the plan. Unless EmptyTrash is set, it raises the
+// It also takes the files that someone else needs out of the plan. Unless EmptyTrash is set, it raises the
 // grace period to the longest one that an unfinished expiration has recorded.
 func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*ownership.Predecessor) error {
 	// Only the catalog reveals a second name of this table, or a table that writes here but has its metadata elsewhere.
-	neighbors, err := o.searchCatalog(ctx, predecessors, ownership.Nearest)
+	neighbors, err := o.others.searchCatalog(ctx)
+	if err == nil {
+		err = o.rejectRenamed(neighbors, predecessors)
+	}
 	if err != nil {
 		return err
 	}
 
-	if err := guestFilesOf(neighbors, o.tbl, l.roots).checkOrphans(ctx, o.orphans); err != nil {
+	// Such a table leaves its files here when it moves out, and only the record then leads to it. If it is unreadable,
+	// keepUsed reports that.
+	_ = o.others.importers.remember(ctx, neighbors.Writers(o.tbl))
+	if err := o.others.guests.checkOrphans(ctx, o.orphans); err != nil {
 		return err
 	}
-	if err := o.keepForImporters(ctx, o.importers.use); err != nil || o.planned == 0 {
+
+	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised.
+	_, pending, err := readPendingDeletes(ctx, o.tbl)
+	if err != nil {
+		return err
+	}
+	for _, r := range pending {
+		if !o.opts.EmptyTrash {
+			o.opts.GracePeriod = max(o.opts.GracePeriod, r.GracePeriod)
+		}
+	}
+
+	// A lost ref stops the step, so that the operator decides about it.
+	if o.lostRefs, err = o.others.awaitingRecovery(ctx); err != nil {
+		return err
+	}
+	o.history = newRefHistory(l.metadataReads())
+	if err := o.history.checkLostRefs(ctx, o.tbl, o.storage, o.lostRefs, o.opts.AcceptLostRefs); err != nil {
+		return err
+	}
+	if err := o.keepUsed(ctx, o.others.of); err != nil || o.planned == 0 {
 		return err
 	}
 
@@ -358,27 +380,8 @@ func (o *Orphans) checkPlan(ctx context.Context, l *listing, predecessors []*own
 		return err
 	}
 
-	// The files of an unfinished cleanup are among the orphans, and keep the grace period that they were promised. The
-	// record also names the refs that expirations have lost.
-	_, pending, err := readPendingDeletes(ctx, o.tbl)
-	if err != nil {
-		return err
-	}
-	for _, r := range pending {
-		if !o.opts.EmptyTrash {
-			o.opts.GracePeriod = max(o.opts.GracePeriod, r.GracePeriod)
-		}
-		if r.LostRef != nil && r.TableUUID == catalog.IdentityOf(o.tbl).UUID() {
-			o.lostRefs = append(o.lostRefs, *r.LostRef)
-		}
-	}
-
 	// Stop if the table's metadata may have lost references to files that are still wanted.
-	if err := o.checkOrphanRatio(l); err != nil {
-		return err
-	}
-	o.history = newRefHistory(l.metadataReads())
-	return o.history.checkLostRefs(ctx, o.tbl, o.storage, o.lostRefs, o.opts.AcceptLostRefs)
+	return o.checkOrphanRatio(l)
 }
 
 // checkOrphanRatio returns ErrSkipped if so many files of a listed directory look like orphans that a mistake is

@@ -102,7 +102,7 @@ func (o *Orphans) DeleteBatch(ctx context.Context, deadline time.Time) ([]store.
 	}
 
 	causes := map[string]error{}
-	for _, f := range o.storage.TryDelete(deleteCtx, paths) {
+	for _, f := range o.others.delete(deleteCtx, paths) {
 		causes[f.Path] = f.Err
 	}
 

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -18,7 +17,6 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/store/records"
 	"compactor/internal/store/tablepath"
 	"compactor/internal/textfmt"
 )
@@ -64,7 +62,10 @@ func (o *Orphans) planPredecessors(ctx context.Context, l *listing, predecessors
 			if scope == ownership.Fresh && hasGaps && !hasDeclared {
 				break
 			}
-			neighbors, err := o.searchCatalog(ctx, predecessors, scope)
+			neighbors, err := o.owner.Search(ctx, o.tbl, scope)
+			if err == nil {
+				err = o.rejectRenamed(neighbors, predecessors)
+			}
 			if err != nil {
 				return err
 			}
@@ -154,10 +155,14 @@ func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 	if o.orphans.count == 0 && !slices.ContainsFunc(versions, l.isOld) {
 		return nil
 	}
-	verdict, err := o.owner.Check(ctx, o.tbl, ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, VersionHintDirs: l.versionHintDirs})
+	request := ownership.Request{Deletes: true, ListedRoots: l.roots, Versions: versions, VersionHintDirs: l.versionHintDirs}
+	others, err := findOtherUsers(ctx, o.owner, o.tbl, request, o.opts.DryRun)
 	if err != nil {
 		return err
 	}
+	others.acceptedRefs = o.opts.AcceptLostRefs
+	o.others = others
+	verdict := others.verdict
 
 	// Old versions stay while a version is unresolved: the next run needs them to classify it.
 	if len(verdict.Unresolved) == 0 {
@@ -167,71 +172,39 @@ func (o *Orphans) planVersions(ctx context.Context, l *listing, otherTrees []str
 		return nil
 	}
 
-	protected, err := filesOfVersions(ctx, o.storage, verdict.Unresolved, o.tbl.Metadata().Snapshots())
-	if err != nil {
-		return err
-	}
 	unresolved := verdict.UnresolvedFiles()
-	o.rep.Kept.OtherTables += o.orphans.removeFunc(func(f result.OrphanFile) bool { return protected.contains(f.Path) })
 	o.rep.Skipped = append(o.rep.Skipped, planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(ctx, o.tbl, unresolved)})
 	return nil
 }
 
-// searchCatalog searches as much of the catalog as scope specifies, and returns what it has learned about the other
-// tables. It returns ErrSkipped if this table is also registered under a second name, or if one of predecessors, the
-// earlier tables in this location, is still in the catalog.
-func (o *Orphans) searchCatalog(ctx context.Context, predecessors []*ownership.Predecessor, scope ownership.Scope) (*ownership.Neighbors, error) {
-	neighbors, err := o.owner.Search(ctx, o.tbl, scope)
-	if err != nil {
-		return nil, err
-	}
+// rejectRenamed returns ErrSkipped if a search has found one of predecessors, the earlier tables in this location, in
+// the catalog.
+func (o *Orphans) rejectRenamed(neighbors *ownership.Neighbors, predecessors []*ownership.Predecessor) error {
 	for _, p := range predecessors {
 		if name := neighbors.NameOf(p.UUID); name != "" {
-			return nil, ownership.SharedLocationError(name, o.tbl.Location())
+			return ownership.SharedLocationError(name, o.tbl.Location())
 		}
 	}
-	return neighbors, nil
+	return nil
 }
 
-// keepForImporters takes the files for which isUsed is true out of the plan and its counts. isUsed is a method of
-// o.importers.
-func (o *Orphans) keepForImporters(ctx context.Context, isUsed func(context.Context, string) (bool, error)) (err error) {
-	o.rep.Kept.OtherTables += o.orphans.removeFunc(func(f result.OrphanFile) (isKept bool) {
-		if err == nil {
-			isKept, err = isUsed(ctx, f.Path)
+// keepUsed takes the files that someone else needs out of the plan and its counts. userOf is a method of o.others.
+func (o *Orphans) keepUsed(ctx context.Context, userOf func(context.Context, string) (user, error)) (err error) {
+	o.rep.Kept.OtherTables += o.orphans.removeFunc(func(f result.OrphanFile) bool {
+		if err != nil {
+			return false
 		}
-		if isKept {
-			o.uncount(f)
+		var who user
+		if who, err = userOf(ctx, f.Path); err != nil || who == nobody {
+			return false
 		}
-		if isKept && o.usage != nil {
+
+		o.uncount(f)
+		if o.usage != nil {
 			o.usage.OrphanFiles--
 			o.usage.Orphans -= f.Bytes
 		}
-		return isKept
+		return true
 	})
 	return err
-}
-
-// keepImported excludes from orphan removal the files that another table has imported from this table, and that a
-// repair has restored from this table's trash. This table does not reference them, so they would otherwise be removed
-// again. The record _compactor/imported.json lists them, because the importer may be in another catalog.
-func (o *Orphans) keepImported(ctx context.Context) error {
-	if o.orphans.count == 0 {
-		return nil
-	}
-	var users map[string]string
-	record := records.Open(o.storage, o.tbl.Location(), records.Imported)
-	if err := record.Read(ctx, &users); err != nil {
-		return fmt.Errorf("find the files that other tables have imported: %w; nothing was deleted", err)
-	}
-	if len(users) == 0 {
-		return nil
-	}
-
-	kept := o.orphans.removeFunc(func(f result.OrphanFile) bool { return users[tablepath.Canonical(f.Path)] != "" })
-	if kept > 0 {
-		names := strings.Join(slices.Compact(slices.Sorted(maps.Values(users))), ", ")
-		o.notes = append(o.notes, fmt.Sprintf("kept %s imported by %s; once no snapshot there needs them, delete %s", textfmt.Count(kept, "file"), names, record.Path()))
-	}
-	return nil
 }

@@ -20,6 +20,9 @@ import (
 type protectedFiles map[uint64]struct{}
 
 func (p protectedFiles) contains(location string) bool {
+	if len(p) == 0 {
+		return false // Most sets are empty, and parsing every path would cost more than the rest of a deleter's questions.
+	}
 	_, found := lookupLoose(map[uint64]struct{}(p), tablepath.Parse(location))
 	return found
 }

@@ -40,7 +40,7 @@ type PurgeOptions struct {
 // catalog leaves no doubt.
 //
 // The trash may have the only copy of a needed file. PurgeTrash therefore purges nothing while a branch or tag lacks a
-// file. It also keeps the copy of a missing file that an older snapshot, or another table, references.
+// file. It also keeps the copy of a missing file that an older snapshot or another user needs.
 // In both cases, the error wraps ErrBroken.
 func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table, o PurgeOptions) (result.Purge, error) {
 	files, err := tableio.Open(ctx, tbl)
@@ -50,43 +50,42 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 	}
 
 	users := &trashUsers{
-		owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun, memory: o.Memory,
-		importers: newImporters(owner, files, tbl, o.DryRun),
+		owner: owner, hold: records.Open(files, tbl.Location(), records.TrashHold), dryRun: o.DryRun, isEstimate: o.MetadataOnly, memory: o.Memory,
 	}
-	purged, err := trash.New(files, tbl).Purge(ctx, trash.PurgeOptions{
+	purged, err := users.purge(ctx, trash.New(files, tbl), trash.PurgeOptions{
 		All: o.All, GracePeriod: cmp.Or(o.GracePeriod, trash.DefaultGracePeriod), DryRun: o.DryRun, Budget: o.Budget,
-		IsReferenced: func(path string) (bool, error) {
-			if o.DryRun && o.MetadataOnly {
-				return false, nil
-			}
-			return users.reference(ctx, path)
-		},
 	})
-	if err == nil && purged.Needed > 0 {
-		err = outcome.Mark(outcome.ErrBroken, fmt.Errorf("the trash has the only copy of %s; run %s",
-			textfmt.Count(purged.Needed, "live file"), textfmt.Command(ctx, "restore", tablename.Of(tbl))+" --all-runs"))
+	if err != nil || purged.Needed == 0 {
+		return purged, err
 	}
-	return purged, err
+
+	reason := ""
+	if users.doubtful != nobody {
+		reason = " (" + users.others.explain(ctx, users.doubtful) + ")"
+	}
+	return purged, outcome.Mark(outcome.ErrBroken, fmt.Errorf("the trash has the only copy of %s%s; run %s",
+		textfmt.Count(purged.Needed, "live file"), reason, textfmt.Command(ctx, "restore", tablename.Of(tbl))+" --all-runs"))
 }
 
-// trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table, and
-// the other tables that write to its location or have imported its files. It does not read their manifests until a
-// file is about to be purged.
+// trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table and its
+// other users. It does not read their manifests until a file is about to be purged.
 type trashUsers struct {
 	owner *ownership.Checker
 	// hold is a record in the table's location that exists if a run has seen the table registered under a second name.
 	// While it exists, the trash is purged only after a search of the catalog that leaves no doubt.
-	hold   records.Record
-	dryRun bool
-	memory int64
+	hold       records.Record
+	dryRun     bool
+	isEstimate bool // see PurgeOptions.MetadataOnly
+	memory     int64
 
 	// own has the files that the trash's own table references. It is nil until load has succeeded.
-	own       *references
-	guests    *guestFiles
-	importers *importers
+	own    *references
+	others *otherUsers
+	// doubtful is a user that has needed a file, but that the operator may give up. It is nobody if there is none.
+	doubtful user
 }
 
-// reference reports whether the trash's table, or another table, references the file at path. The first
+// reference reports whether the trash's table, or someone else, references the file at path. The first
 // call also checks that purging is safe at all, and returns an error if it is not.
 func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
 	if u.own == nil {
@@ -97,10 +96,11 @@ func (u *trashUsers) reference(ctx context.Context, path string) (bool, error) {
 	if u.own.contains(path) {
 		return true, nil
 	}
-	if isUsed, err := u.guests.contains(ctx, path); isUsed || err != nil {
-		return isUsed, err
+	who, err := u.others.of(ctx, path)
+	if who == otherCatalog || who == lostRef {
+		u.doubtful = who
 	}
-	return u.importers.use(ctx, path)
+	return who != nobody, err
 }
 
 // load checks that the trash may be purged, and reads the files that the table's current version references. It fails
@@ -135,7 +135,7 @@ func (u *trashUsers) load(ctx context.Context) error {
 
 	// Storage must show no other user either. And if a live file is missing, the trash may be the only way to repair
 	// the table.
-	if _, err := u.owner.Check(ctx, current, ownership.Request{Deletes: true}); err != nil {
+	if u.others, err = findOtherUsers(ctx, u.owner, current, ownership.Request{Deletes: true}, u.dryRun); err != nil {
 		return err
 	}
 	err = ReadStable(ctx, u.owner.Reload, current, func(version *table.Table) error {
@@ -145,7 +145,6 @@ func (u *trashUsers) load(ctx context.Context) error {
 		return err
 	}
 
-	u.guests = guestFilesOf(neighbors, current, []string{current.Location()})
 	u.own, _, err = loadReferences(ctx, u.owner, current, nil)
 	return err
 }

@@ -73,6 +73,8 @@ func readRejected(ctx context.Context, tbl *table.Table) (record records.Record,
 //     reads from a replica may not show the commit yet.
 //   - The table permits deletes, and has no second name.
 //
+// A file that someone else needs stays, and becomes an orphan.
+//
 // The files bypass the trash, as after a conflict, and the claim is not needed, because no commit can add them anymore.
 // They are deleted before their entry, so the next run finishes an interrupted call.
 func DeleteRejected(ctx context.Context, owner *ownership.Checker, tbl *table.Table, runID string) (deleted int, _ error) {
@@ -93,30 +95,31 @@ func DeleteRejected(ctx context.Context, owner *ownership.Checker, tbl *table.Ta
 	var open []records.RejectedCommit
 	for _, c := range commits {
 		switch {
-		case !isDue(c) || evidence.mustWait(c):
+		case !isDue(c) || evidence.mustWait(ctx, c):
 			open = append(open, c)
 		case evidence.provesFailure(c):
 			dead = append(dead, slices.DeleteFunc(c.Files, evidence.isOffLimits)...)
 		}
 	}
 
-	removed, err := evidence.storage.DeleteFiles(ctx, dead)
-	switch {
+	failures := evidence.others.delete(ctx, dead)
+	deleted = len(dead) - len(failures)
+	switch err := failureOf(failures); {
 	case err != nil || len(open) == len(commits):
-		return len(removed), err
+		return deleted, err
 	case len(open) == 0:
-		return len(removed), record.Remove(ctx)
+		return deleted, record.Remove(ctx)
 	}
-	return len(removed), record.Write(ctx, open)
+	return deleted, record.Write(ctx, open)
 }
 
 // rejectionEvidence is what the table and its storage show about the outcome of rejected commits.
 type rejectionEvidence struct {
 	current    *table.Table
 	storage    *store.FS
-	referenced *references    // by current
-	unresolved protectedFiles // referenced by metadata files that are in storage, but unknown to the catalog
-	guestDirs  []string       // where other tables store files inside the table's location
+	referenced *references // by current
+	others     *otherUsers
+	guestDirs  []string // where other tables store files inside the table's location
 
 	mayBeOutdated bool // storage cannot rule out that the catalog has a later version than current
 	isInDoubt     bool // an outage may hide a second name of the table
@@ -127,14 +130,13 @@ func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*reje
 	if err != nil {
 		return nil, err
 	}
-	verdict, err := owner.Check(ctx, current, ownership.Request{Deletes: true})
+	others, err := findOtherUsers(ctx, owner, current, ownership.Request{Deletes: true}, false)
 	if err != nil {
 		return nil, err
 	}
 
-	// A metadata file that compactor has written itself looks the same whether or not the catalog has accepted it. A
-	// note means that the metadata files cannot be listed.
-	e := &rejectionEvidence{mayBeOutdated: verdict.HasAbandonedOutputs || len(owner.Notes()) > 0}
+	// A metadata file that compactor has written itself looks the same whether or not the catalog has accepted it.
+	e := &rejectionEvidence{others: others, mayBeOutdated: others.verdict.HasAbandonedOutputs || others.verdict.CannotList}
 
 	// Check reports no metadata file that has reached the catalog while it ran, so the references need a later version.
 	if e.current, err = owner.Reload(ctx); err != nil {
@@ -148,11 +150,9 @@ func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*reje
 	if err := e.referenced.load(ctx, e.current); err != nil {
 		return nil, err
 	}
-	if e.unresolved, err = filesOfVersions(ctx, e.storage, verdict.Unresolved, e.current.Metadata().Snapshots()); err != nil {
-		return nil, err
-	}
 
-	neighbors, err := owner.Search(ctx, e.current, ownership.Nearest)
+	others.retain(e.current.Metadata().Snapshots(), nil)
+	neighbors, err := others.searchCatalog(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -163,10 +163,14 @@ func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*reje
 	return e, nil
 }
 
-// mustWait reports whether a later run has to decide about c.
-func (e *rejectionEvidence) mustWait(c records.RejectedCommit) bool {
+// mustWait reports whether a later run has to decide about c. An unresolved version that has one of its files may be
+// the commit itself.
+func (e *rejectionEvidence) mustWait(ctx context.Context, c records.RejectedCommit) bool {
 	isTooRecent := e.mayBeOutdated && time.Since(c.RejectedAt) < maxCatalogLag
-	return e.isInDoubt || isTooRecent || slices.ContainsFunc(c.Files, e.unresolved.contains)
+	return e.isInDoubt || isTooRecent || slices.ContainsFunc(c.Files, func(path string) bool {
+		who, _ := e.others.recordedUserOf(ctx, path) // An error also selects a user.
+		return who == otherCatalog
+	})
 }
 
 // provesFailure reports whether the table shows that c was never applied.

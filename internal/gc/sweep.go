@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
-	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
@@ -30,10 +28,6 @@ import (
 
 // maxFailuresShown is the maximum number of failed deletes that an expiration report lists.
 const maxFailuresShown = 20
-
-// statChunkSize is how many files an expiration with a delete budget checks for existence at a time, so that it spends
-// no budget on files that are already gone. It stops checking once it has found more files than the budget allows.
-const statChunkSize = 512
 
 // maxLookups is the most files whose size and existence an expiration looks up only to make its report exact. The limit
 // does not apply while files are moved to the trash.
@@ -53,11 +47,8 @@ const defaultSweepBatch = 1_000_000
 //   - No snapshot in pendingDelete.Boundary references it. The expiration retained those snapshots, but someone else
 //     may have expired them since.
 //   - The file is where compactor may delete (store.FS.WithScope), and not in the _compactor directory.
-//   - No metadata file that another catalog may use references it (Cleanup.CheckOwnership).
-//   - No table of the catalog references it that writes to the same location, has the file in its own directory, or has
-//     imported the file.
+//   - Nobody else needs it (otherUsers).
 //   - The table contains none of the expired snapshots, and their commit has lost no ref (Cleanup.CheckLostRefs).
-//   - No ref that another commit has lost references it (pendingDelete.LostRef).
 //   - No snapshot of the table references the file, and it is not a current or logged metadata file.
 //     Equivalent spellings of a location count as the same file.
 //
@@ -85,12 +76,9 @@ type sweep struct {
 	scan     *reachability    // the manifests of the expired and the retained snapshots
 
 	// atBoundary has the files of snapshots that the expiration retained, but that another expiration has removed
-	// since. They are kept, because that expiration may have meant to keep them. It also has the files of lost refs.
+	// since. They are kept, because that expiration may have meant to keep them.
 	atBoundary protectedFiles
-	unresolved []string       // metadata files that another catalog may use
-	protected  protectedFiles // files that one of the unresolved metadata files references
-	guests     *guestFiles    // files of other tables that write to the table's location
-	importers  *importers     // the tables that may have imported files; nil if nothing is deleted
+	others     *otherUsers
 
 	isResumed bool // an earlier run may have deleted some of the files
 	// lookups is how many more files may be looked up in storage to learn their size and whether they still exist.
@@ -130,12 +118,17 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	if err != nil {
 		return nil, err
 	}
+	if c.others == nil {
+		if err := c.CheckOwnership(ctx, current, false); err != nil {
+			return nil, err
+		}
+	}
 	c.trash = cmp.Or(c.trash, trash.New(storage, current))
 	s := &sweep{
-		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, unresolved: c.verdict.UnresolvedFiles(),
-		guests: guestFilesOf(c.neighbors, current, []string{current.Location()}), importers: c.importers,
+		opts: c.opts, log: c.log, storage: storage, current: current, retained: retained, others: c.others,
 		note: c.note, trash: c.trash, gracePeriod: c.gracePeriod(),
 	}
+	c.others.retain(retained, c.lostRefs())
 
 	// Merge the pending deletes, so that the retained snapshots are read only once for all of them.
 	var boundary []table.Snapshot
@@ -150,12 +143,8 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 		boundary = append(boundary, tableSnapshots(r.Boundary)...)
 	}
 
-	// The cleanup record is untrusted, so check the files that it names against the table. Then collect the files that
-	// another catalog entry may still need.
+	// The cleanup record is untrusted, so check the files that it names against the table.
 	if s.recorded, err = confirmDead(ctx, current, s.recorded); err != nil {
-		return nil, err
-	}
-	if s.protected, err = filesOfVersions(ctx, storage, c.verdict.Unresolved, retained); err != nil {
 		return nil, err
 	}
 
@@ -166,86 +155,12 @@ func (c *Cleanup) newSweep(ctx context.Context, current *table.Table, retained [
 	if err := s.atBoundary.addSnapshots(ctx, reader, boundary, slices.Concat(retained, s.expired)); err != nil {
 		return nil, err
 	}
-	if err := s.atBoundary.addSnapshots(ctx, reader, c.lostSnapshots(), retained); err != nil {
-		return nil, err
-	}
 
 	// Read the manifest lists, except those that Predict has already read.
 	earlier := c.predicted
 	c.predicted = nil
 	s.scan, err = s.readManifestLists(ctx, earlier)
 	return s, err
-}
-
-// confirmTrash tests whether the trash can be used, before the sweep moves files to it. If it cannot, the sweep falls
-// back to deleting files at once. If the operator has required the trash, confirmTrash returns ErrSkipped instead.
-func (s *sweep) confirmTrash(ctx context.Context) error {
-	if s.gracePeriod == 0 || s.opts.isForbidden(s.storage) {
-		return nil
-	}
-	err := s.trash.Probe(ctx, s.opts.DryRun)
-	if !errors.Is(err, trash.ErrUnavailable) {
-		return err
-	}
-	if s.opts.requiresTrash() {
-		return trashRequiredError(err)
-	}
-	s.giveUpTrash(err)
-	return nil
-}
-
-// giveUpTrash makes the rest of the sweep delete files at once, because space must be freed even without a trash. cause
-// says why the trash cannot be used, and appears in a note for the operator.
-func (s *sweep) giveUpTrash(cause error) {
-	// Unlike the other causes, a full store is new to the operator, so even a quiet run says so.
-	if store.IsFull(cause) && s.gracePeriod > 0 {
-		s.log.Error().Msg("the object store is full; deleting expired files without the trash")
-	}
-	s.gracePeriod = 0
-	s.note("expired files are deleted at once, which cannot be undone, because " + outcome.OneLine(cause))
-}
-
-// execute deletes the files that only the expired snapshots reference, or moves them to the trash if there is a grace
-// period. It adds the counts to files. isComplete is false if a failure, the delete budget or the deadline has left
-// files for a later run. If the catalog forbids deletes, execute only counts the files.
-func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplete bool, _ error) {
-	if s.opts.isForbidden(s.storage) {
-		err := s.list(ctx, files)
-		files.Paths = nil
-		return err == nil, err
-	}
-	if err := s.confirmTrash(ctx); err != nil {
-		return false, err
-	}
-
-	// With the trash, a resumed sweep looks up every file, and drops those that an earlier run has moved. Otherwise
-	// they would fill the first chunks, and a run with a deadline might never reach the other files.
-	s.lookups = maxLookups
-	if s.gracePeriod > 0 {
-		s.lookups = math.MaxInt
-	}
-
-	// A manifest is the only way to find its files again, so it stays until all of them are gone. The same holds for a
-	// manifest list. A pass covers one group of expired manifests, and a failure in one pass does not stop the next.
-	d := &deletion{sweep: s, files: files}
-	complete, passComplete := true, true
-	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
-		switch b.stage {
-		case stageContent:
-			deleted := d.limit == 0 && d.delete(ctx, b)
-			passComplete = passComplete && deleted
-		case stageManifests:
-			deleted := passComplete && d.delete(ctx, b)
-			complete = complete && deleted
-			passComplete = true
-		default:
-			complete = complete && d.delete(ctx, b)
-		}
-	})
-
-	files.LeftCode = d.limit
-	err = cmp.Or(err, d.failure)
-	return complete && passComplete && err == nil, err
 }
 
 // list reports what the sweep would delete, without deleting anything. It adds the counts and the first result.MaxPaths
@@ -295,10 +210,8 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 			return err
 		}
 		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
-		if b.stage == stageContent {
-			if b.paths, err = s.filterImported(ctx, b.paths); err != nil {
-				return err
-			}
+		if b.paths, err = s.filterUnused(ctx, b.paths, files); err != nil {
+			return err
 		}
 		s.measure(ctx, &b)
 		*counters[b.stage] += len(b.paths)
@@ -392,8 +305,7 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 
 // filterOwned returns those of paths that may be deleted, given that the table no longer references them. It drops a
 // file that is outside the directories in which compactor may delete, or in the _compactor directory. It also drops a
-// file that another catalog entry or another table may need, or that belongs to a snapshot that someone else has
-// expired.
+// file that belongs to a snapshot that someone else has expired.
 //
 // The parameter files is the report. It gets the number of files outside the permitted directories, and up to
 // maxOutside of their paths.
@@ -409,206 +321,37 @@ func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.F
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
 		case s.atBoundary.contains(p), tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
-		case s.protected.contains(p):
-			s.hasKeptUnresolved = true
-			files.Protected = &planner.Skip{Subject: s.unresolved[0], Reason: ownership.UnresolvedReason(ctx, s.current, s.unresolved)}
-		case !s.keepsForGuest(ctx, p):
+		default:
 			own = append(own, p)
 		}
 	}
 	return own
 }
 
-// filterImported returns those of paths that no other table has imported. The other files become orphans of this table.
-func (s *sweep) filterImported(ctx context.Context, paths []string) (unused []string, _ error) {
-	if s.importers == nil {
+// filterUnused returns those of paths that nobody else needs. The other files become orphans of this table, unless an
+// unresolved version keeps them. files is the report.
+func (s *sweep) filterUnused(ctx context.Context, paths []string, files *result.FileSweep) (unused []string, _ error) {
+	if s.opts.isForbidden(s.storage) { // The files are only counted.
 		return paths, nil
 	}
+
 	for _, p := range paths {
-		isUsed, err := s.importers.use(ctx, p)
-		if err != nil {
+		switch who, err := s.others.of(ctx, p); {
+		case who == neighbor && err != nil: // Only the files in the directory of that table are in doubt.
+			s.note("kept expired files for orphan removal: " + err.Error())
+		case err != nil:
 			return nil, err
-		}
-		if !isUsed {
+		case who == neighbor:
+			s.note("kept expired files that another table in the same location references")
+		case who == otherCatalog:
+			s.hasKeptUnresolved = true
+			unresolved := s.others.verdict.UnresolvedFiles()
+			files.Protected = &planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(ctx, s.current, unresolved)}
+		case who == nobody:
 			unused = append(unused, p)
 		}
 	}
 	return unused, nil
-}
-
-// keepsForGuest reports whether the file at path must be kept because another table that writes to the same location
-// references it. The result is also true if that table cannot be read, because the file might be one of its live files.
-// In both cases, it adds a note for the operator.
-func (s *sweep) keepsForGuest(ctx context.Context, path string) bool {
-	isUsed, err := s.guests.contains(ctx, path)
-	switch {
-	case err != nil:
-		s.note("kept expired files for orphan removal: " + err.Error())
-	case isUsed:
-		s.note("kept expired files that another table in the same location references")
-	}
-	return isUsed || err != nil
-}
-
-// deletion carries out the deletes of one call to sweep.execute. It counts them, and remembers why files remain.
-type deletion struct {
-	sweep   *sweep
-	files   *result.FileSweep // receives the counts
-	limit   result.LeftCode   // whether the delete budget or the deadline was reached; 0 if neither
-	failure error             // the first failed delete or lookup, or nil
-}
-
-// delete deletes the files of b, or moves them to the trash, and reports whether all of them are gone. The result is
-// false if a delete failed, if ctx ended, or if the delete budget or the deadline was reached.
-func (d *deletion) delete(ctx context.Context, b batch) bool {
-	s, files := d.sweep, d.files
-	paths, complete := d.limitToBudget(ctx, b)
-
-	for remaining := paths; len(remaining) > 0; {
-		if ctx.Err() != nil {
-			return false
-		}
-
-		// The first chunk of a batch always starts, so that every run makes progress. Deletes without the trash ignore
-		// the deadline: they are fast, and the next run would repeat them.
-		n := min(len(remaining), trash.MaxChunkFiles)
-		if s.gracePeriod > 0 {
-			if len(remaining) < len(paths) && s.opts.IsOutOfTime != nil && s.opts.IsOutOfTime() {
-				d.limit = result.LeftAtDeadline
-				s.lookups = 0
-				return false
-			}
-			n = s.trash.ChunkLen(n, func(i int) int64 { return b.sizes[remaining[i]] })
-		}
-		chunk := remaining[:n]
-		remaining = remaining[n:]
-
-		// Tables share the budget, so it may have shrunk since limitToBudget.
-		granted := s.opts.Budget.Reserve(len(chunk))
-		if granted < len(chunk) {
-			d.limit = result.LeftForNextExpiration
-			complete = false
-			chunk = chunk[:granted]
-			if granted == 0 {
-				break
-			}
-		}
-
-		// Remove the chunk. A delete that fails after ctx has ended was interrupted, so it counts as left, not failed.
-		failures := d.dispose(ctx, chunk, b.sizes)
-		files.Deleted += len(chunk) - len(failures)
-		files.DeletedBytes += b.sizes.sum(chunk)
-		files.Left -= len(chunk)
-		for _, f := range failures {
-			files.DeletedBytes -= b.sizes.sum([]string{f.Path})
-			complete = false
-			if ctx.Err() != nil {
-				files.Left++
-			} else {
-				d.fail(f.Err)
-			}
-		}
-
-		s.opts.reportProgress(files.Deleted+files.Failed, files.Planned)
-		d.logProgress()
-	}
-	return complete
-}
-
-func (d *deletion) logProgress() {
-	event := d.sweep.log.Info().Int("removed_so_far", d.files.Deleted).Int("failed_so_far", d.files.Failed)
-	if d.sweep.gracePeriod > 0 {
-		event.Msg("unreachable files moved to the trash")
-	} else {
-		event.Msg("unreachable files deleted")
-	}
-}
-
-// fail counts and reports a file that remains because of err.
-func (d *deletion) fail(err error) {
-	d.files.Failed++
-	if len(d.files.Failures) < maxFailuresShown {
-		d.files.Failures = append(d.files.Failures, err.Error())
-	}
-	if d.failure == nil {
-		// Only the message is kept, because the error of one file must not end the table's other steps.
-		d.failure = errors.New("some files could not be deleted, starting with: " + outcome.OneLine(err))
-	}
-}
-
-// dispose moves the files at paths to the trash, or deletes them if the trash is not used. It returns the files that
-// are still in place. A file that the trash cannot hold, as on a full store, is deleted at once unless the operator has
-// required the trash.
-func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
-	s, rep := d.sweep, &d.files.Trash
-	if !rep.IsUsed {
-		return s.storage.TryDelete(ctx, paths)
-	}
-	if s.gracePeriod == 0 {
-		return d.bypassTrash(ctx, paths, sizes)
-	}
-
-	var uncopyable []string
-	for _, f := range s.trash.Move(ctx, paths, sizes, s.gracePeriod) {
-		isFull := store.IsFull(f.Err)
-		switch isUncopyable := isFull || errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores); {
-		case !isUncopyable:
-			failures = append(failures, f)
-		case s.opts.requiresTrash():
-			failures = append(failures, store.DeleteFailure{Path: f.Path, Err: trashRequiredError(f.Err)})
-		default:
-			uncopyable = append(uncopyable, f.Path)
-			if isFull {
-				s.giveUpTrash(store.ErrFull)
-			}
-		}
-	}
-	rep.Run = s.trash.Run()
-	rep.Due = s.trash.Due()
-	return append(failures, d.bypassTrash(ctx, uncopyable, sizes)...)
-}
-
-// bypassTrash deletes files at once, although the step moves other files to the trash. It counts them separately, so
-// that the report can say how many cannot be restored. It returns the files that could not be deleted.
-func (d *deletion) bypassTrash(ctx context.Context, paths []string, sizes fileSizes) []store.DeleteFailure {
-	rep := &d.files.Trash
-	rep.Bypassed += len(paths)
-	rep.BypassedBytes += sizes.sum(paths)
-	failures := d.sweep.storage.TryDelete(ctx, paths)
-	for _, f := range failures {
-		rep.Bypassed--
-		rep.BypassedBytes -= sizes.sum([]string{f.Path})
-	}
-	return failures
-}
-
-// limitToBudget returns as many paths of b as the delete budget allows, without reserving them. complete is false if
-// files had to be left out, or if a lookup failed. If there is a budget, it omits the files that no longer exist, so
-// that the budget is not spent on files that an earlier run has deleted.
-func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []string, complete bool) {
-	budget, paths := d.sweep.opts.Budget, b.paths
-	if budget == nil {
-		return paths, true
-	}
-
-	available := budget.available(len(paths))
-	for chunk := range slices.Chunk(paths, statChunkSize) {
-		found, err := filterExisting(ctx, d.sweep.storage, chunk)
-		if err != nil {
-			d.fail(err)
-			return nil, false
-		}
-		missing := len(chunk) - len(found)
-		d.files.Planned -= missing
-		d.files.Left -= missing
-		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
-		selected = append(selected, found...)
-		if len(selected) > available {
-			d.limit = result.LeftForNextExpiration
-			return selected[:available], false
-		}
-	}
-	return selected, true
 }
 
 // referencedMetadata returns the canonical paths of the metadata files, manifest lists and statistics files that the

@@ -373,7 +373,7 @@ func TestExpire_KeepsLiveMetadataThatExpiredSnapshotsName(t *testing.T) {
 		}))
 	}
 	shared := f.WriteOrphan(tbl.Location(), "metadata/shared.stats", 0)
-	live := []string{shared, f.LoggedVersions()[0], f.WriteOrphan(tbl.Location(), "_compactor/imported.json", 0)}
+	live := []string{shared, f.LoggedVersions()[0], f.WriteOrphan(tbl.Location(), "_compactor/repair.json", 0)}
 	dead := f.WriteOrphan(tbl.Location(), "data/dead.parquet", 0)
 	entries := dataFilesAt(t, append(live, dead)...)
 	f.CommitUnchecked(nil, entries...)

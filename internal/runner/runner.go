@@ -203,6 +203,7 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	r.warnUnmatchedGlobs(r.Log, j.selection, func(string) bool { return true })
 
 	tables, errs := r.runTables(ctx, j)
+	r.recordImporters(ctx, j.selection)
 
 	// A misspelled pattern can cost history, so warn despite --quiet if the run expires snapshots. Only the reports
 	// show whether it does, because a table's properties can enable the step.

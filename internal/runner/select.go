@@ -132,6 +132,7 @@ func (r *Runner) Select(ctx context.Context, tables Tables) (Selection, error) {
 				add(ident)
 			}
 		}
+		r.Index.CoversAll = s.All
 		if s.All && !s.hasUnlisted {
 			r.Index.AddListing(listed)
 		}

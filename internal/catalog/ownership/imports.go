@@ -74,21 +74,64 @@ func spellings(location string) []tablepath.Path {
 	return slices.Compact([]tablepath.Path{tablepath.Parse(location), tablepath.Parse(store.ResolveLinks(location))})
 }
 
-// Importers returns the other tables that may have imported files of tbl. They are the tables with a name mapping,
-// which add_files, snapshot and migrate set. In a large catalog, it examines only the likeliest tables and the tables
-// that the run has loaded (the scope Nearest). It fails only if ctx ends.
-func (c *Checker) Importers(ctx context.Context, tbl *table.Table) (idents []table.Identifier, _ error) {
+// Importers returns the other tables that may reference files of tbl. They are the tables with a name mapping, which
+// add_files, snapshot and migrate set, and those of Neighbors.Writers. Unless the run covers the whole catalog, it examines
+// only the likeliest tables of a large catalog, and the tables that the run has loaded (the scope Nearest). It fails only
+// if ctx ends.
+func (c *Checker) Importers(ctx context.Context, tbl *table.Table) ([]table.Identifier, error) {
+	if err := c.opts.Index.loadWholeCatalog(ctx, c.opts.Catalog); err != nil {
+		return nil, err
+	}
 	n, err := c.opts.Index.search(ctx, c.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {
 		return nil, err
 	}
+
+	isWriter := writesInto(tbl)
+	return n.find(tbl, func(e *entry) bool { return e.hasNameMapping || isWriter(e) }), nil
+}
+
+// Writers returns the other tables that have a write path in the location of tbl, but outside their own location.
+func (n *Neighbors) Writers(tbl *table.Table) []table.Identifier { return n.find(tbl, writesInto(tbl)) }
+
+// writesInto returns the predicate of Neighbors.Writers.
+func writesInto(tbl *table.Table) func(*entry) bool {
+	location := store.NewDirectory(tbl.Location())
+	return func(e *entry) bool {
+		return slices.ContainsFunc(e.prepared[:e.writePaths], func(dir store.Directory) bool {
+			return dir.MayBeIn(location) && !dir.IsIn(e.prepared[e.writePaths])
+		})
+	}
+}
+
+// find returns the sorted names of the tables that match, except for the aliases of tbl.
+func (n *Neighbors) find(tbl *table.Table, matches func(*entry) bool) (idents []table.Identifier) {
 	for _, e := range n.entries {
-		if e.hasNameMapping && !e.isAliasOf(tbl) {
+		if matches(e) && !e.isAliasOf(tbl) {
 			idents = append(idents, e.ident)
 		}
 	}
 	slices.SortFunc(idents, slices.Compare)
-	return idents, nil
+	return idents
+}
+
+// KnownImporters returns the tables that the run has found to reference files in the location of the table source. It
+// sends no request, and must not be called while a step runs.
+func (idx *Index) KnownImporters(source table.Identifier) (idents []table.Identifier) {
+	idx.lock()
+	defer idx.mu.Unlock()
+	own := idx.entries[tablename.String(source)]
+	if own == nil || own.location == "" {
+		return nil
+	}
+
+	for name, cached := range idx.imports.Range {
+		other, imports := idx.entries[name.(string)], cached.(*cachedImports).imports // The map has no other types.
+		if other != nil && other != own && imports != nil && !imports.IsEmpty() && imports.Uses(own.location) {
+			idents = append(idents, other.ident)
+		}
+	}
+	return idents
 }
 
 // cachedImports is what an Index knows about the imports of one table. mu is held while the table is read.

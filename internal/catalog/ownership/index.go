@@ -50,6 +50,12 @@ type Index struct {
 	// Concurrency raises the number of tables that a search loads at a time above 4. Each buffers up to 8 MiB. It must
 	// be set before the first search.
 	Concurrency int
+	// CoversAll means that the run works on the whole catalog, except for exclusions. Checker.Importers then searches all
+	// of it. It must be set before the first search.
+	CoversAll bool
+
+	wholeMu        sync.Mutex // held by loadWholeCatalog
+	hasLoadedWhole bool
 
 	mu       sync.Mutex
 	entries  map[string]*entry // by table name
@@ -151,12 +157,66 @@ func (idx *Index) search(ctx context.Context, cat Catalog, own table.Identifier,
 				pending = pending[:min(loads, nearestTables)]
 			}
 		}
-		if err := cmp.Or(idx.load(ctx, cat, pending, scope), context.Cause(ctx)); err != nil {
+		err := idx.load(ctx, cat, pending, scope)
+		idx.store(pending)
+		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 			return nil, err
 		}
 		idx.searched[name] = true
 	}
 	return &Neighbors{catalog: cat, entries: idx.others(own), isListed: idx.isComplete, listErrs: slices.Clone(idx.listErrs)}, nil
+}
+
+// loadWholeCatalog lists and loads every table once, if idx.CoversAll is set. A failure is recorded like that of a search,
+// and the result is an error only if ctx ends. It sends its requests without idx.mu, because a step on another table may
+// need the index while it holds its claim.
+func (idx *Index) loadWholeCatalog(ctx context.Context, cat Catalog) error {
+	idx.wholeMu.Lock()
+	defer idx.wholeMu.Unlock()
+	if !idx.CoversAll || idx.hasLoadedWhole {
+		return nil
+	}
+
+	idx.lock()
+	isListed := idx.isComplete
+	idx.mu.Unlock()
+	var names []table.Identifier
+	var listErrs []error
+	if !isListed {
+		for ident, err := range cat.Walk(ctx, func(table.Identifier) bool { return true }) {
+			if err == nil {
+				names = append(names, ident)
+			} else {
+				listErrs = append(listErrs, err)
+			}
+		}
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+
+	idx.AddListing(names)
+	idx.lock()
+	idx.listErrs = append(idx.listErrs, listErrs...)
+	pending := slices.DeleteFunc(slices.Collect(maps.Values(idx.entries)), func(e *entry) bool { return !e.isPending() })
+	idx.mu.Unlock()
+
+	err := cmp.Or(idx.load(ctx, cat, pending, Complete), context.Cause(ctx))
+	idx.lock()
+	defer idx.mu.Unlock()
+	idx.store(pending)
+	idx.hasLoadedWhole = err == nil
+	return err
+}
+
+// store adds the results of load to the index, except for the tables that a step has loaded since. The caller must
+// hold idx.mu.
+func (idx *Index) store(loaded []*entry) {
+	for _, e := range loaded {
+		if idx.entries[e.name()].isPending() {
+			idx.entries[e.name()] = e
+		}
+	}
 }
 
 // list adds the names of the catalog's tables to the index, starting with those in namespace. With the scope Nearest,
@@ -212,12 +272,11 @@ func (idx *Index) list(ctx context.Context, cat Catalog, namespace table.Identif
 	return requests
 }
 
-// load loads the tables in pending, which are known only by name, and stores the locations or the error of each in the
-// index. With the scope Nearest, the tables whose turn comes after searchTimeout stay unloaded. The caller must hold
-// idx.mu.
+// load loads the tables in pending, which are known only by name, and replaces each with an entry that has its locations
+// or its error. With the scope Nearest, the tables whose turn comes after searchTimeout stay unloaded.
 func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope Scope) error {
 	started := time.Now()
-	err := parallel.ForEach(ctx, max(searchConcurrency, idx.Concurrency), pending, func(ctx context.Context, i int, e *entry) error {
+	return parallel.ForEach(ctx, max(searchConcurrency, idx.Concurrency), pending, func(ctx context.Context, i int, e *entry) error {
 		if scope == Nearest && time.Since(started) > searchTimeout {
 			return nil
 		}
@@ -232,11 +291,6 @@ func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope
 		}
 		return nil
 	})
-
-	for _, e := range pending {
-		idx.entries[e.name()] = e
-	}
-	return err
 }
 
 // others returns the entries of all tables except the table own, in no particular order.

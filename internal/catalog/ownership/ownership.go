@@ -165,6 +165,8 @@ type Verdict struct {
 	// HasAbandonedOutputs is true if a failed commit of compactor has left the files of its snapshot in storage. Only
 	// orphan removal deletes those files.
 	HasAbandonedOutputs bool
+	// CannotList is true if the step deletes, and the metadata files could not be listed. The other fields then prove nothing.
+	CannotList bool
 }
 
 // Check examines storage for signs that another catalog entry or system controls the table's files, and returns
@@ -214,7 +216,9 @@ func (c *Checker) Check(ctx context.Context, tbl *table.Table, request Request) 
 		err = lineage.rejectVersionHint(request.Deletes)
 		c.managerChecked = err == nil
 	}
-	return Verdict{Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs}, err
+	return Verdict{
+		Obsolete: lineage.obsolete, Unresolved: lineage.unresolved, HasAbandonedOutputs: lineage.hasAbandonedOutputs, CannotList: c.cannotList,
+	}, err
 }
 
 // traceLineage finds the metadata files that are in storage but not in the table's metadata log, and classifies them:

@@ -8,11 +8,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
+	"compactor/internal/gc"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/store"
-	"compactor/internal/store/tableio"
-	"compactor/internal/trash"
 )
 
 // DiscardCommits moves metadata files that the operator has declared to be failed commits to the trash, where they stay
@@ -22,7 +20,7 @@ import (
 // names holds file names or full locations. DiscardCommits commits nothing, and ignores all options except DryRun.
 func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, names []string, o Options) (result.Step, error) {
 	committer := commit.Begin(cfg, result.StepRepair, tbl)
-	paths, err := committer.Ownership.FindDiscardable(ctx, tbl, names)
+	plan, err := gc.PlanDiscard(ctx, committer.Ownership, tbl, names)
 	if err != nil {
 		return committer.End(ctx, err)
 	}
@@ -35,14 +33,7 @@ func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, na
 		return nil, r.Guard(ctx, func(ctx context.Context, deadline time.Time) error {
 			ctx, cancel := context.WithDeadline(ctx, deadline)
 			defer cancel()
-			files, err := tableio.Open(ctx, r.Table)
-			if err != nil {
-				return err
-			}
-			if failures := trash.New(files, r.Table).Move(ctx, paths, nil, trash.DefaultGracePeriod); len(failures) > 0 {
-				return &store.DeleteError{Failed: failures}
-			}
-			return nil
+			return plan.Execute(ctx)
 		})
 	}
 	if !o.DryRun {
@@ -50,5 +41,5 @@ func DiscardCommits(ctx context.Context, cfg commit.Config, tbl *table.Table, na
 			return committer.End(ctx, err)
 		}
 	}
-	return committer.End(ctx, conclude(committer, result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}, Discarded: paths}, o))
+	return committer.End(ctx, conclude(committer, result.Repair{Fixes: []result.Problem{}, Remaining: []result.Problem{}, Discarded: plan.Paths}, o))
 }

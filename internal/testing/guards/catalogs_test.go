@@ -28,8 +28,8 @@ var catalogGuards = []guard{
 	{
 		name:        "a rejected commit keeps the files of a version that only storage has",
 		file:        "internal/gc/rejected.go",
-		snippet:     " || slices.ContainsFunc(c.Files, e.unresolved.contains)",
-		replacement: "",
+		snippet:     "return who == otherCatalog",
+		replacement: "return who < nobody",
 		test:        "TestRejected_AppliedCommitKeepsItsFiles",
 		pkg:         "internal/commit",
 	},

@@ -43,7 +43,7 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "an explicit use_trash never falls back to deleting",
-		file:        "internal/gc/sweep.go",
+		file:        "internal/gc/sweep_delete.go",
 		snippet:     "case s.opts.requiresTrash():",
 		replacement: "case false:",
 		test:        "TestTrash_FullStore",
@@ -123,15 +123,15 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "expired files are kept while a table in the same location is unreadable",
-		file:        "internal/gc/sweep.go",
-		snippet:     "return isUsed || err != nil",
-		replacement: "return isUsed",
+		file:        "internal/gc/otherusers.go",
+		snippet:     "if isUsed, err := u.guests.contains(ctx, path); isUsed || err != nil {",
+		replacement: "if isUsed, err := u.guests.contains(ctx, path); isUsed {",
 		test:        "TestCleanup_KeepsFilesOfRenamedTable",
 	},
 	{
 		name:        "an old metadata file is deleted only if it belongs to the table",
 		file:        "internal/gc/oldmetadata.go",
-		snippet:     " || !doc.BelongsTo(base)",
+		snippet:     " && doc.BelongsTo(base)",
 		replacement: "",
 		test:        "TestDeleteOldMetadata_KeepsOtherFilesInTheLog",
 	},
@@ -175,9 +175,9 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "the deletes of other commits keep the files of a lost tag",
-		file:        "internal/gc/sweep.go",
-		snippet:     "c.lostSnapshots()",
-		replacement: "nil",
+		file:        "internal/gc/otherusers.go",
+		snippet:     "return u.lostFiles.contains(path), nil",
+		replacement: "return false, nil",
 		test:        "TestCleanup_LaterRunsKeepFilesOfLostTag",
 	},
 	{

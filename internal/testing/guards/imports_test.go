@@ -4,23 +4,23 @@ package guards
 var importGuards = []guard{
 	{
 		name:        "expiration keeps the files that another table has imported",
-		file:        "internal/gc/sweep.go",
-		snippet:     "if s.importers == nil {",
-		replacement: "if true {",
+		file:        "internal/gc/otherusers.go",
+		snippet:     "if isUsed, err := u.importers.use(ctx, path); isUsed || err != nil {",
+		replacement: "if _, err := u.importers.use(ctx, path); err != nil {",
 		test:        "TestImporters_KeepTheirFilesUntilTheyLetGo",
 	},
 	{
 		name:        "orphan removal keeps the files that another table has imported",
 		file:        "internal/gc/orphans.go",
-		snippet:     "o.keepForImporters(ctx, o.importers.use)",
+		snippet:     "o.keepUsed(ctx, o.others.of)",
 		replacement: "error(nil)",
 		test:        "TestImporters_KeepOrphans",
 	},
 	{
 		name:        "the trash keeps a file that an importer needs",
 		file:        "internal/gc/purge.go",
-		snippet:     "return u.importers.use(ctx, path)",
-		replacement: "return false, nil",
+		snippet:     "return who != nobody, err",
+		replacement: "return false, err",
 		test:        "TestImporters_KeepTheTrash",
 	},
 	{
@@ -33,8 +33,8 @@ var importGuards = []guard{
 	{
 		name:        "an importer cannot remove the live files of its source",
 		file:        "internal/gc/guests.go",
-		snippet:     "if g.hosts == nil {",
-		replacement: "if true {",
+		snippet:     "return host != \"\" || g.refs.contains(path), err",
+		replacement: "return host != host+\"\", err",
 		test:        "TestImporters_CannotRemoveLiveFilesOfTheirSource",
 	},
 	{
@@ -98,5 +98,35 @@ var importGuards = []guard{
 		replacement: `"_"`,
 		test:        "TestRunLate_RestoresNoExpiredFile",
 		pkg:         "internal/step/restore",
+	},
+	{
+		name:        "no delete is sent without asking who else needs the file",
+		file:        "internal/gc/otherusers_delete.go",
+		snippet:     "case who != nobody:",
+		replacement: "case who < nobody:",
+		test:        "TestOtherUsers_EveryDeleterHeedsEveryUser/rejected",
+	},
+	{
+		name:        "a table that writes to the location is remembered before it moves out",
+		file:        "internal/gc/orphans.go",
+		snippet:     "neighbors.Writers(o.tbl)",
+		replacement: "nil",
+		test:        "TestOtherUsers_EveryDeleterHeedsEveryUser/orphan",
+	},
+	{
+		name:        "a run on all tables searches the whole catalog for importers",
+		file:        "internal/runner/select.go",
+		snippet:     "r.Index.CoversAll = s.All",
+		replacement: "r.Index.CoversAll = false",
+		test:        "TestImporters_InALargeCatalog",
+		pkg:         "internal/gc",
+	},
+	{
+		name:        "a complete search protects later runs on named tables",
+		file:        "internal/runner/runner.go",
+		snippet:     "r.recordImporters(ctx, j.selection)",
+		replacement: "",
+		test:        "TestImporters_InALargeCatalog",
+		pkg:         "internal/gc",
 	},
 }

@@ -56,8 +56,8 @@ var repairGuards = []guard{
 	},
 	{
 		name:        "a file that was restored for another table is no orphan",
-		file:        "internal/gc/orphans_othertables.go",
-		snippet:     "if len(users) == 0 {",
+		file:        "internal/gc/otherusers.go",
+		snippet:     "if len(u.restoredFor) == 0 {",
 		replacement: "if true {",
 		test:        "TestRepair_RestoresFromTheTrashOfAnotherTable",
 		pkg:         "internal/step/repair",
