@@ -114,21 +114,36 @@ func RecordImporters(ctx context.Context, owner *ownership.Checker, tbl *table.T
 	if err != nil {
 		return err
 	}
-	return newImporters(owner, files, tbl, false).remember(ctx, found)
+
+	im := newImporters(owner, files, tbl, false)
+	recorded, err := im.readNames(ctx)
+	added := slices.DeleteFunc(slices.Clone(found), func(ident table.Identifier) bool { return slices.Contains(im.recorded, tablename.String(ident)) })
+	if err != nil || len(added) == 0 {
+		return err
+	}
+	return im.readTables(ctx, slices.Concat(recorded, added))
 }
 
-// readRecorded reads the record, and the tables that it names, unless it has done so before. An invalid record names no
-// table.
+// readRecorded reads the record, and the tables that it names, unless it has done so before.
 func (im *importers) readRecorded(ctx context.Context) error {
 	if im.hasReadRecorded {
 		return nil
 	}
+	idents, err := im.readNames(ctx)
+	if err == nil {
+		err = im.readTables(ctx, idents)
+	}
+	im.hasReadRecorded = err == nil
+	return err
+}
+
+// readNames reads the record into im.recorded, and returns the tables that it names. An invalid record names no table.
+func (im *importers) readNames(ctx context.Context) (idents []table.Identifier, _ error) {
 	var names []string
 	if err := im.record.Read(ctx, &names); err != nil && !errors.Is(err, records.ErrInvalid) {
-		return fmt.Errorf("find the tables that have imported files: %w", err)
+		return nil, fmt.Errorf("find the tables that have imported files: %w", err)
 	}
 
-	var idents []table.Identifier
 	im.recorded = nil
 	for _, name := range names[:min(len(names), maxRecordedImporters)] {
 		if ident, err := tablename.Parse(name); err == nil && !slices.Equal(ident, im.tbl.Identifier()) {
@@ -136,9 +151,7 @@ func (im *importers) readRecorded(ctx context.Context) error {
 			im.recorded = append(im.recorded, tablename.String(ident))
 		}
 	}
-	err := im.readTables(ctx, idents)
-	im.hasReadRecorded = err == nil
-	return err
+	return idents, nil
 }
 
 // readTables adds the imports of the given tables to im.read, and updates the record. It fails if one of the tables is

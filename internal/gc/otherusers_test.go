@@ -72,6 +72,11 @@ var otherUsers = map[string]func(f *steptest.Fixture, file iceberg.DataFile){
 		require.NoError(f.T, os.Remove(stray))
 		neighbor.CommitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}))
 	},
+	"a neighbor that has moved out after a run on all tables": func(f *steptest.Fixture, file iceberg.DataFile) {
+		neighbor := referenceFrom(f, "neighbor", file, table.WriteDataPathKey, f.Load().Location()+"/data")
+		_, _ = f.Maintainer().Apply(f.T.Context(), maintenance.Tables{All: true}, maintenance.ManifestsOptions{}) // The neighbor may lack the file.
+		neighbor.CommitUpdates(table.NewRemovePropertiesUpdate([]string{table.WriteDataPathKey}))
+	},
 	"an importer": func(f *steptest.Fixture, file iceberg.DataFile) {
 		referenceFrom(f, "importer", file, table.DefaultNameMappingKey, someNameMapping)
 	},

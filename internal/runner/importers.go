@@ -8,18 +8,19 @@ import (
 	"compactor/internal/tablename"
 )
 
-// recordImporters records in each chosen table which importers of its files the run has come across while it searched
-// the whole catalog for the sake of another table. A later run on named tables searches only part of a large catalog.
-// It sends requests only for the tables that have importers.
+// recordImporters records in each chosen table which other users of its location a run on all tables has come across.
+// A later run may miss them, because it searches only part of a large catalog, or because they have moved out. It sends
+// requests only for the tables that have such users.
 func (r *Runner) recordImporters(ctx context.Context, s Selection) {
 	if r.DryRun || !s.All {
 		return
 	}
 
 	owner := ownership.NewChecker(ownership.Options{Catalog: r.Catalog, Index: r.Index}, nil)
+	users := r.Index.KnownUsers()
 	for _, ident := range s.Chosen {
-		found := r.Index.KnownImporters(ident)
-		if len(found) == 0 {
+		found := users[tablename.String(ident)]
+		if _, isDisabled := r.tableDisabled(ident, nil); isDisabled || len(found) == 0 {
 			continue
 		}
 		ctx := r.TableContext(ctx, ident)

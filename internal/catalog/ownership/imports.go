@@ -98,10 +98,18 @@ func (n *Neighbors) Writers(tbl *table.Table) []table.Identifier { return n.find
 func writesInto(tbl *table.Table) func(*entry) bool {
 	location := store.NewDirectory(tbl.Location())
 	return func(e *entry) bool {
-		return slices.ContainsFunc(e.prepared[:e.writePaths], func(dir store.Directory) bool {
-			return dir.MayBeIn(location) && !dir.IsIn(e.prepared[e.writePaths])
-		})
+		return slices.ContainsFunc(e.outsidePaths(), func(dir string) bool { return store.NewDirectory(dir).MayBeIn(location) })
 	}
+}
+
+// outsidePaths returns the write paths of the table that are not in its own location.
+func (e *entry) outsidePaths() (dirs []string) {
+	for i, dir := range e.prepared[:e.writePaths] {
+		if !dir.IsIn(e.prepared[e.writePaths]) {
+			dirs = append(dirs, e.directories[i])
+		}
+	}
+	return dirs
 }
 
 // find returns the sorted names of the tables that match, except for the aliases of tbl.
@@ -115,23 +123,43 @@ func (n *Neighbors) find(tbl *table.Table, matches func(*entry) bool) (idents []
 	return idents
 }
 
-// KnownImporters returns the tables that the run has found to reference files in the location of the table source. It
-// sends no request, and must not be called while a step runs.
-func (idx *Index) KnownImporters(source table.Identifier) (idents []table.Identifier) {
+// KnownUsers returns, by the name of a table, the other tables that the run has seen to import files from its location,
+// or to write there. It sends no request, and must not be called while a step runs.
+func (idx *Index) KnownUsers() map[string][]table.Identifier {
 	idx.lock()
 	defer idx.mu.Unlock()
-	own := idx.entries[tablename.String(source)]
-	if own == nil || own.location == "" {
-		return nil
-	}
 
-	for name, cached := range idx.imports.Range {
-		other, imports := idx.entries[name.(string)], cached.(*cachedImports).imports // The map has no other types.
-		if other != nil && other != own && imports != nil && !imports.IsEmpty() && imports.Uses(own.location) {
-			idents = append(idents, other.ident)
+	byLocation := map[uint64][]*entry{}
+	for _, e := range idx.entries {
+		if e.location != "" {
+			hash := dirHash(tablepath.ParseDir(e.location))
+			byLocation[hash] = append(byLocation[hash], e)
 		}
 	}
-	return idents
+
+	users := map[string][]table.Identifier{}
+	for name, user := range idx.entries {
+		var dirs []uint64
+		if cached, isRead := idx.imports.Load(name); isRead && cached.(*cachedImports).imports != nil { // The map has no other values.
+			dirs = cached.(*cachedImports).imports.hashes
+		}
+		writes := &importScan{hashes: map[uint64]struct{}{}}
+		for _, dir := range user.outsidePaths() {
+			writes.add(spellings(strings.TrimRight(dir, "/") + "/file"))
+		}
+
+		sources := map[*entry]bool{}
+		for _, hash := range slices.AppendSeq(slices.Clip(dirs), maps.Keys(writes.hashes)) {
+			for _, source := range byLocation[hash] {
+				sources[source] = true
+			}
+		}
+		delete(sources, user)
+		for source := range sources {
+			users[source.name()] = append(users[source.name()], user.ident)
+		}
+	}
+	return users
 }
 
 // cachedImports is what an Index knows about the imports of one table. mu is held while the table is read.

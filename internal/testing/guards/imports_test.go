@@ -26,8 +26,8 @@ var importGuards = []guard{
 	{
 		name:        "an unreadable importer stops removals in the tables that it has used",
 		file:        "internal/gc/importers.go",
-		snippet:     "slices.Contains(im.recorded, imports.Table)",
-		replacement: "false",
+		snippet:     "mayStillUse && slices.Contains(im.recorded, imports.Table)",
+		replacement: "mayStillUse && false",
 		test:        "TestImporters_UnreadableTableBlocksOnlyItsSources",
 	},
 	{
