@@ -186,9 +186,9 @@ func TestSelect_RejectsNamespacePatterns(t *testing.T) {
 func TestSelect_QuietExpirationWarnsAboutUnmatchedGlobs(t *testing.T) {
 	t.Parallel()
 	config, tbl := sampleTable(t, "hr.people", "scratch.a")
-	f := withPolicies(t, config, "tables: [{match: wached.*, expire: {older_than: 90d}}, {match: hr.*, disabled: true}]")
+	f := withPolicies(t, config, "tables: [{match: wetched.*, expire: {older_than: 90d}}, {match: hr.*, disabled: true}]")
 	warnings := func(command string) int {
-		r := f.compactor(strings.Fields(command + " --all --quiet --exclude scrach.*")...)
+		r := f.compactor(strings.Fields(command + " --all --quiet --exclude scrotch.*")...)
 		require.Zero(t, r.code, r.stderr)
 		return strings.Count(r.stderr, "matches no table")
 	}
@@ -200,7 +200,7 @@ func TestSelect_QuietExpirationWarnsAboutUnmatchedGlobs(t *testing.T) {
 	}
 	require.NoError(t, tbl.Refresh(t.Context()))
 	setProps(t, tbl, "compactor.expire.enabled", "true")
-	require.Equal(t, 2, warnings("run"))
+	require.Equal(t, 1, warnings("run"), "only that table expires")
 
 	r := withPolicies(t, config, "tables: [{match: '*', expire: {older_than: 90d}}]").compactor("run", "--all", "--quiet", "--expire", "--exclude", "scratch.*")
 	require.Empty(t, r.stdout+r.stderr)

@@ -112,6 +112,42 @@ func LooksMisspelled(pattern, table string) bool {
 	return matchIgnoreCase(strings.Join(parts, "."), table)
 }
 
+// CorrectTypo returns the pattern that matches namespace.table once a single slip in one of its names is corrected: two
+// swapped letters, a missing letter or an extra letter. It returns "" if there is none. Another letter or another digit is
+// no slip, because related tables differ in that way, as us_orders and uk_orders do.
+func CorrectTypo(pattern, table string) string {
+	parts, names := strings.Split(pattern, "."), strings.Split(table, ".")
+	for i := range min(len(parts), len(names)) {
+		if IsGlob(parts[i]) || !isSlipOf([]rune(strings.ToLower(parts[i])), []rune(strings.ToLower(names[i]))) {
+			continue
+		}
+		corrected := strings.Join(slices.Concat(parts[:i], names[i:i+1], parts[i+1:]), ".")
+		if matchIgnoreCase(corrected, table) {
+			return corrected
+		}
+	}
+	return ""
+}
+
+// isSlipOf reports whether two names differ in one letter that only one of them has, or in the order of two adjacent letters.
+func isSlipOf(a, b []rune) bool {
+	if len(a) > len(b) {
+		a, b = b, a
+	}
+	i := 0
+	for i < len(a) && a[i] == b[i] {
+		i++
+	}
+
+	switch {
+	case i == len(b) || !unicode.IsLetter(b[i]):
+		return false
+	case len(a) < len(b):
+		return slices.Equal(a[i:], b[i+1:])
+	}
+	return i+1 < len(a) && unicode.IsLetter(a[i]) && a[i] == b[i+1] && a[i+1] == b[i] && slices.Equal(a[i+2:], b[i+2:])
+}
+
 // IsGlob reports whether pattern contains a glob character outside double quotes.
 func IsGlob(pattern string) bool {
 	for i, part := range strings.Split(pattern, `"`) {

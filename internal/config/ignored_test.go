@@ -48,3 +48,15 @@ func TestLooksMisspelled_SparesFutureTables(t *testing.T) {
 		assert.False(t, LooksMisspelled(pattern, "sales.orders_2027_a"), pattern)
 	}
 }
+
+func TestCorrectTypo_AcceptsOnlyOneSlip(t *testing.T) {
+	t.Parallel()
+	const name = "sales.us_orders_2027"
+	for pattern, want := range map[string]string{
+		"sales.us_odrers_2027": name, "sales.us_oders_2027": name, "sales.us_ordders_2027": name, "slaes.*": "sales.*", "sale.us_*": "sales.us_*",
+		"sales.uk_orders_2027": "", "sales.us_orders_2028": "", "sales.us_orders_2072": "", "sales.us_orders_202": "", "sales2.*": "",
+		"slaes.us_oders_2027": "", "sales.usorders_2027": "", "sales.us_sredro_2027": "", "slaes.items": "", "": "", name: "",
+	} {
+		assert.Equal(t, want, CorrectTypo(pattern, name), pattern)
+	}
+}

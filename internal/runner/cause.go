@@ -35,8 +35,8 @@ func (r *Runner) recordCause(err error) (isNew bool) {
 	return !seen
 }
 
-// wasWarned reports whether an earlier call of this run has had an error with the same message.
-func (r *Runner) wasWarned(err error) bool {
-	_, seen := r.warned.LoadOrStore(err.Error(), true)
+// wasWarned reports whether an earlier call of this run has had the same subject, which must be comparable.
+func (r *Runner) wasWarned(subject any) bool {
+	_, seen := r.warned.LoadOrStore(subject, true)
 	return seen
 }

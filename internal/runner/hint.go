@@ -13,6 +13,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog/ownership"
+	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
@@ -25,7 +26,8 @@ import (
 )
 
 // A table's hint tells a scheduled run what earlier runs have examined. The hint is optional and untrusted. At worst, a
-// wrong hint lets runs skip work for maxHintAge, changes the order of the tables, or makes postponed work fail early.
+// wrong hint lets runs skip work for maxHintAge, changes the order of the tables, makes postponed work fail early, or
+// misjudges whether the table was renamed.
 // docs/adr/0035-a-hint-postpones-work.md has the design.
 
 const (
@@ -79,6 +81,11 @@ type hint struct {
 	Waits   map[string]waitHint `json:"waits,omitempty"` // postponed work, by step name
 	// Examined is the position of the latest snapshot that the job's Preparation has examined; see writesSince.
 	Examined int64 `json:"examined,omitempty"`
+	// Known is the name under which an entry of the configuration has last applied to the table; see trackName.
+	Known knownName `json:"known_as,omitzero"`
+
+	// renamed has the entries that name the table by an earlier name, and match no table.
+	renamed []config.NearMiss
 
 	// isLoaded is true once a read was attempted, isStored if the record is known to exist, and isDirty if there are
 	// changes to write.

@@ -6,15 +6,18 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 
 	"compactor/internal/config"
+	"compactor/internal/result"
 	"compactor/internal/tablename"
 )
 
 // findNearMisses returns the exclusions and tables entries that match no table, but would match a chosen table if they
-// were written differently, for example in another case. known lists tables that exist. The catalog is asked only about
-// a pattern that matches none of them, and that resembles a chosen table.
+// were written differently, for example in another case or without a typo. known lists tables that exist. The catalog is asked only about
+// a pattern that matches none of them, and that resembles a chosen table. The other such patterns go to r.unmatched.
 func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.Identifier) (misses []config.NearMiss) {
+	r.unmatched = nil
 	check := func(pattern string, entry *config.TablePolicy) {
 		if slices.ContainsFunc(known, func(ident table.Identifier) bool { return r.Config.Matches(pattern, policyName(ident)) }) {
 			return
@@ -26,14 +29,22 @@ func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.
 				found = append(found, config.NearMiss{Pattern: pattern, Meant: reading, Example: tablename.String(s.Chosen[i]), Entry: entry})
 			}
 		}
+		for _, ident := range s.Chosen {
+			if meant := config.CorrectTypo(pattern, policyName(ident)); meant != "" {
+				found = append(found, config.NearMiss{Kind: config.Typo, Pattern: pattern, Meant: config.Reading{Glob: meant}, Example: tablename.String(ident), Entry: entry})
+			}
+		}
 		if len(found) == 0 {
+			r.unmatched = append(r.unmatched, pattern)
 			return
 		}
 
 		hasTable, hasNamespace := r.lookUpPattern(ctx, pattern)
 		for _, miss := range found {
 			// archive.hr.people is a table that does not exist yet if there is a namespace archive.hr.
-			if isFutureTable := miss.Meant.OmitsCatalog && hasNamespace; !hasTable && !isFutureTable {
+			isFutureTable := miss.Meant.OmitsCatalog && hasNamespace
+			isKnown := slices.ContainsFunc(misses, func(m config.NearMiss) bool { return m.Entry == entry && m.Pattern == pattern && m.Meant == miss.Meant })
+			if !hasTable && !isFutureTable && !isKnown {
 				misses = append(misses, miss)
 			}
 		}
@@ -63,9 +74,26 @@ func (r *Runner) lookUpPattern(ctx context.Context, pattern string) (hasTable, h
 	return false, hasNamespace
 }
 
-// looksMisspelled reports whether a pattern that matches no table may be a chosen table's name with a typo. A table
-// that does not exist yet can have such a name too, so the pattern stops no step.
-func (r *Runner) looksMisspelled(s Selection, pattern string) bool {
-	isNearMiss := slices.ContainsFunc(r.nearMisses, func(miss config.NearMiss) bool { return miss.Pattern == pattern })
-	return !isNearMiss && slices.ContainsFunc(s.Chosen, func(ident table.Identifier) bool { return config.LooksMisspelled(pattern, policyName(ident)) })
+// warnAboutResemblances logs the patterns that match no table but resemble this one, if op expires its snapshots. A table
+// that does not exist yet can have such a name too, so they stop no step. A typo can cost history, so --quiet does not
+// hide the warning.
+func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
+	if op.Traits().Name != result.StepExpire {
+		return
+	}
+	r, log := t.Runner, t.Runner.Log
+	if r.QuietWarnings {
+		log = log.Level(zerolog.WarnLevel)
+	}
+	for _, pattern := range r.unmatched {
+		if !config.LooksMisspelled(pattern, policyName(t.Table.Identifier())) || r.wasWarned(unmatchedPattern(pattern)) {
+			continue
+		}
+		if hasTable, _ := r.lookUpPattern(ctx, pattern); !hasTable {
+			log.Warn().Str("glob", pattern).Str("table", t.Name).Msg("a pattern matches no table, but resembles one whose snapshots expire")
+		}
+	}
 }
+
+// unmatchedPattern is the key under which a run remembers that it has warned about a pattern.
+type unmatchedPattern string

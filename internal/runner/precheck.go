@@ -80,6 +80,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 		tgt.hint = &hint{tracksAttempts: true}
 		if _, disabled := r.tableDisabled(run.ident, tgt.Table.Properties()); !disabled {
 			tgt.loadHint(ctx)
+			tgt.trackName(ctx, j)
 		}
 
 		// Plan only a table whose last attempt finished. Planning any other table may be what killed the last run, and
@@ -177,6 +178,7 @@ func (t Target) precheckStep(ctx context.Context, op Operation, memory int64) (r
 	if rep, disabled := t.Disabled(op); disabled {
 		return rep, isIdle
 	}
+	t.warnAboutResemblances(ctx, op)
 	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, isIdle
 	}

@@ -61,11 +61,13 @@ type Runner struct {
 	Deletes *gc.Budget // how many files the run may still delete; nil means no limit
 	// causes is the set of causes for which steps have failed so far. Only the first failure with each cause is logged.
 	causes *sync.Map
-	// warned is the set of ignored settings that have been logged despite --quiet.
+	// warned is the set of ignored settings and unmatched patterns that have been logged.
 	warned *sync.Map
 
 	// nearMisses holds the patterns that were probably meant for a chosen table, but match none. Select sets it.
 	nearMisses []config.NearMiss
+	// unmatched holds the other patterns that match none of the tables that Select has named or listed.
+	unmatched []string
 
 	// readOnly holds the tables that ColdFront has adopted read-only. Other systems write them without the claim, so
 	// the run treats them as disabled. FindReadOnlyTables sets it.
@@ -200,16 +202,10 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	if err := r.FindReadOnlyTables(ctx); err != nil {
 		return nil, outcome.WithCancelCause(ctx, err)
 	}
-	r.warnUnmatchedGlobs(r.Log, j.selection, func(string) bool { return true })
+	r.warnUnmatchedGlobs(j.selection)
 
 	tables, errs := r.runTables(ctx, j)
 	r.recordImporters(ctx, j.selection)
-
-	// A misspelled pattern can cost history, so warn despite --quiet if the run expires snapshots. Only the reports
-	// show whether it does, because a table's properties can enable the step.
-	if r.QuietWarnings && slices.ContainsFunc(tables, ranExpiration) {
-		r.warnUnmatchedGlobs(r.Log.Level(zerolog.WarnLevel), j.selection, func(pattern string) bool { return r.looksMisspelled(j.selection, pattern) })
-	}
 
 	// A namespace that could not be listed is reported like a failed table, because its tables were not maintained.
 	for _, f := range j.selection.Failures {
@@ -237,11 +233,6 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	}
 	rep.Gone = r.Gone(j.selection, rep.Errs)
 	return rep, worst
-}
-
-// ranExpiration reports whether expiration was enabled for a table, even if no snapshot was due.
-func ranExpiration(t result.Table) bool {
-	return slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Step == result.StepExpire && !s.IsDisabled() })
 }
 
 // tableRun is the state of one table in a run.

@@ -9,7 +9,6 @@ import (
 
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
-	"github.com/rs/zerolog"
 
 	"compactor/internal/catalog"
 	"compactor/internal/config"
@@ -264,17 +263,20 @@ func (r *Runner) UnmatchedEntries(ctx context.Context) ([]config.TablePolicy, er
 }
 
 // warnUnmatchedGlobs warns about exclusions and entries in the configuration's tables section that match no listed
-// table, since they may be misspelled. It skips the patterns for which include returns false.
-func (r *Runner) warnUnmatchedGlobs(log zerolog.Logger, sel Selection, include func(pattern string) bool) {
+// table, since they may be misspelled.
+func (r *Runner) warnUnmatchedGlobs(sel Selection) {
+	if r.QuietWarnings {
+		return // The patterns that resemble a table get their warning from warnAboutResemblances.
+	}
 	for _, glob := range sel.Exclude {
-		if !sel.matched[glob] && (sel.All || len(sel.Globs) > 0) && include(glob) {
-			log.Warn().Str("glob", glob).Msg("--exclude matches no table")
+		if !sel.matched[glob] && (sel.All || len(sel.Globs) > 0) {
+			r.wasWarned(unmatchedPattern(glob))
+			r.Log.Warn().Str("glob", glob).Msg("--exclude matches no table")
 		}
 	}
 	for _, t := range sel.unmatchedEntries(r.Config) {
-		if include(t.Match) {
-			log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
-		}
+		r.wasWarned(unmatchedPattern(t.Match))
+		r.Log.Warn().Str("glob", t.Match).Stringer("origin", t.Origin).Msg("a tables entry in the configuration matches no table")
 	}
 }
 

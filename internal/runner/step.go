@@ -118,6 +118,7 @@ func (t Target) viewFor(op Operation) *table.Table {
 // runStep runs one step on the table, updates the hint, and logs the outcome. If the hint lets this run skip the step,
 // it returns the stored result instead. The step fails without running if it depends on an invalid table property.
 func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) {
+	t.warnAboutResemblances(ctx, op)
 	if rep, canSkip := t.resultFromHint(ctx, op); canSkip {
 		return rep, nil
 	}

@@ -56,6 +56,9 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		}
 		// Check for a disabled table before loading it, because the load may fail.
 		if code, disabled := r.tableDisabled(ident, nil); disabled && !op.Traits().Recovers {
+			if i == 0 {
+				r.trackNameOfDisabled(ctx, ident, j)
+			}
 			out.Steps = append(out.Steps, notStarted(op, code))
 			continue
 		}
@@ -81,11 +84,12 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		}
 
 		// Set up the step. The table's properties are known now, and may disable it.
+		tgt.hint = &tableHint
 		if len(out.Steps) == 0 {
+			tgt.trackName(ctx, j)
 			tgt.warnAboutProperties()
 		}
 		stepTarget = tgt.forStep(op, j)
-		stepTarget.hint = &tableHint
 		if i == 0 {
 			if rep, hasWork, err := stepTarget.prepare(ctx, j); hasWork {
 				out.Steps = append(out.Steps, rep)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -148,7 +149,8 @@ func (t Target) IsScheduled() bool { return !t.explicit }
 // properties, and nothing else. See [config.Config.CheckTable] and [config.Config.CheckIgnored].
 func (t Target) ValidateProperties(section string) error {
 	cfg, name, props := t.Runner.Config, policyName(t.Table.Identifier()), t.Table.Properties()
-	if err := cmp.Or(cfg.CheckTable(name, props, section), cfg.CheckIgnored(name, props, section, t.Runner.nearMisses)); err != nil {
+	misses := slices.Concat(t.Runner.nearMisses, t.hint.formerEntries())
+	if err := cmp.Or(cfg.CheckTable(name, props, section), cfg.CheckIgnored(name, props, section, misses)); err != nil {
 		return outcome.Mark(outcome.ErrUsage, err)
 	}
 	return nil
@@ -185,7 +187,7 @@ func (t Target) warnAboutProperties() {
 	// Even a run that deletes nothing names the settings that stop deletions, because one of them may enable the step.
 	if t.Runner.QuietWarnings {
 		err := cmp.Or(t.ValidateProperties(result.StepExpire), t.ValidateProperties(result.StepOrphans))
-		if err != nil && !t.Runner.wasWarned(err) {
+		if err != nil && !t.Runner.wasWarned(err.Error()) {
 			loud := log.Level(zerolog.WarnLevel)
 			loud.Warn().Err(err).Msg("a setting is ignored; the deletions that it could govern will fail")
 		}

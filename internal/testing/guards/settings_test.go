@@ -59,4 +59,20 @@ var settingsGuards = []guard{
 		test:        "TestMaintainer_IgnoredSettingStopsExpiration",
 		pkg:         "pkg/maintenance",
 	},
+	{
+		name:        "a rename does not drop a table's retention",
+		file:        "internal/runner/target.go",
+		snippet:     "t.hint.formerEntries()",
+		replacement: "nil",
+		test:        "TestRename_KeepsTheRetention",
+		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "a typo does not drop a table's retention",
+		file:        "internal/runner/nearmiss.go",
+		snippet:     "policyName(ident)); meant != \"\" {",
+		replacement: "policyName(ident)); false {",
+		test:        "TestTypo_StopsOnlyTheDeletionsThatTheEntryWouldPrevent",
+		pkg:         "cmd/compactor",
+	},
 }

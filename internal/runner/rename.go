@@ -1,0 +1,97 @@
+package runner
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/catalog"
+	"compactor/internal/config"
+	"compactor/internal/result"
+	"compactor/internal/tablename"
+)
+
+// An entry of the configuration finds its table by name, so a rename would silently drop the entry's retention. The
+// table's hint therefore remembers the name. Without a hint, a location that ends in the name shows it too, because most
+// catalogs derive the location from the first name.
+
+// knownName is a name of the table with the given UUID.
+type knownName struct {
+	Name string `json:"name"`
+	UUID string `json:"table-uuid"`
+}
+
+// formerEntries returns the entries that name the table by an earlier name, and match no table. h may be nil.
+func (h *hint) formerEntries() []config.NearMiss {
+	if h == nil {
+		return nil
+	}
+	return h.renamed
+}
+
+// trackName finds the entries that a rename has left without their table, which then stop the table's deletions. If
+// there are none, it updates the name in the hint. It reads the hint only if an entry names a table.
+func (t Target) trackName(ctx context.Context, j Job) {
+	r, h := t.Runner, t.hint
+	entries := r.Config.NamedEntries()
+	deletes := slices.ContainsFunc(j.Steps, func(op Operation) bool {
+		return op.Traits().Name == result.StepExpire || op.Traits().Name == result.StepOrphans
+	})
+	if len(entries) == 0 || (j.Explicit && !deletes) {
+		return
+	}
+	t.loadHint(ctx)
+
+	current := knownName{Name: policyName(t.Table.Identifier()), UUID: catalog.IdentityOf(t.Table).UUID()}
+	hasEntry := false
+	for _, entry := range entries {
+		isCurrent := r.Config.Matches(entry.Match, current.Name)
+		wasEarlier := h.Known.UUID == current.UUID && r.Config.Matches(entry.Match, h.Known.Name)
+		if h.Known == (knownName{}) {
+			wasEarlier = endsInName(t.Table.Location(), entry.Match)
+		}
+		hasEntry = hasEntry || isCurrent || wasEarlier
+		if isCurrent || !wasEarlier {
+			continue
+		}
+
+		// If another table has taken the name, the entry is that table's from now on.
+		if hasTable, _ := r.lookUpPattern(ctx, entry.Match); !hasTable {
+			h.renamed = append(h.renamed, config.NearMiss{
+				Kind: config.Renamed, Pattern: entry.Match, Meant: config.Reading{Glob: "*"}, Example: t.Name, Entry: entry,
+			})
+		}
+	}
+
+	if hasEntry && len(h.renamed) == 0 && h.Known != current {
+		h.Known = current
+		h.isDirty = true
+	}
+}
+
+// endsInName reports whether a location ends in namespace/table or namespace.db/table.
+func endsInName(location, name string) bool {
+	dotted := strings.NewReplacer(".db/", ".", "/", ".").Replace(strings.TrimRight(location, "/"))
+	return config.MatchTable("*."+name, dotted)
+}
+
+// trackNameOfDisabled stores the name of a table that an entry disables by its name. Nothing else loads such a table,
+// and a failure is ignored.
+func (r *Runner) trackNameOfDisabled(ctx context.Context, ident table.Identifier, j Job) {
+	namesTable := func(entry *config.TablePolicy) bool {
+		return entry.Disabled && r.Config.Matches(entry.Match, policyName(ident))
+	}
+	if j.Explicit || r.DryRun || !slices.ContainsFunc(r.Config.NamedEntries(), namesTable) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(catalog.WithoutWarnings(ctx), hintTimeout)
+	defer cancel()
+	if t, err := r.Load(ctx, ident); err == nil && !endsInName(t.Table.Location(), tablename.String(ident)) {
+		t.hint = &hint{}
+		t.trackName(ctx, j)
+		t.saveHint(ctx)
+	}
+}
