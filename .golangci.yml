@@ -129,7 +129,8 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/iceberg/bookmark, compactor/internal/redact,
-            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/limits, compactor/internal/textfile]
+            compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/limits, compactor/internal/textfile,
+            compactor/internal/store$]
           deny: *module
         commit:
           files: ["**/internal/commit/**", "!$test"]

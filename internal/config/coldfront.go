@@ -3,6 +3,8 @@ package config
 import (
 	"net/url"
 	"strings"
+
+	"compactor/internal/store"
 )
 
 // settings converts the server's settings to native settings, by key.
@@ -52,7 +54,7 @@ func (s ColdFrontServer) impliedSettings() map[string]setting {
 	}
 	endpoint := s.S3.endpointURL()
 	imply("storage.s3.url_style", urlStylePath)
-	if strings.HasPrefix(endpoint, "https://") && !isHostInDomain(endpoint, "amazonaws.com") && !isHostInDomain(endpoint, "amazonaws.com.cn") {
+	if strings.HasPrefix(endpoint, "https://") && !store.IsAmazonEndpoint(endpoint) {
 		imply("storage.s3.gcs_interop", "true")
 	}
 	return out
@@ -81,13 +83,4 @@ func (s *ColdFrontS3) endpointURL() string {
 	default:
 		return "http://" + endpoint
 	}
-}
-
-func isHostInDomain(address, domain string) bool {
-	u, err := url.Parse(address)
-	if err != nil {
-		return false
-	}
-	host := strings.ToLower(u.Hostname())
-	return host == domain || strings.HasSuffix(host, "."+domain)
 }

@@ -10,6 +10,7 @@ import (
 	"compactor/internal/catalog/glue"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/catalog/rest"
+	"compactor/internal/store"
 )
 
 const pyLegacyOAuth2 = "legacyoauth2"
@@ -174,7 +175,7 @@ func (m *merger) adoptPyAWS(c *pyCatalog, kind string) {
 	if endpoint := c.values["s3.endpoint"]; endpoint.raw != "" && !strings.Contains(endpoint.raw, "://") {
 		c.values["s3.endpoint"] = endpoint.withValue("https://" + endpoint.raw)
 	}
-	if endpoint := c.values["s3.endpoint"]; isHostInDomain(endpoint.raw, "googleapis.com") {
+	if endpoint := c.values["s3.endpoint"]; store.IsGoogleEndpoint(endpoint.raw) {
 		c.setDefault("s3.compat-mode", endpoint.withValue("true"))
 	}
 
