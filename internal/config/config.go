@@ -21,7 +21,10 @@
 // for concurrent reads.
 package config
 
-import "compactor/internal/textfmt"
+import (
+	"compactor/internal/store"
+	"compactor/internal/textfmt"
+)
 
 // Format is the name under which reports show the format of the configuration file.
 const Format = "native"
@@ -87,16 +90,17 @@ type Storage struct {
 
 // S3 is an S3 or S3-compatible store.
 type S3 struct {
-	Endpoint        URL // Empty means AWS.
-	Region          string
-	AccessKeyID     string
-	SecretAccessKey Secret
-	SessionToken    Secret
-	Profile         string
-	URLStyle        string // path, vhost, or empty: path when there is an endpoint.
-	CACert          string // Path of a PEM file.
-	GCSInterop      *bool  // If nil, detected from the endpoint.
-	MaxRetries      int
+	Endpoint         URL // Empty means AWS.
+	Region           string
+	AccessKeyID      string
+	SecretAccessKey  Secret
+	SessionToken     Secret
+	Profile          string
+	URLStyle         string // path, vhost, or empty: path when there is an endpoint.
+	CACert           string // Path of a PEM file.
+	GCSInterop       *bool  // If nil, detected from the endpoint.
+	MaxRetries       int
+	VersionRetention Duration // Zero means unknown.
 }
 
 // Azure is Azure Data Lake Storage Gen2.
@@ -251,7 +255,7 @@ func (s *S3) UseGCSInterop() bool {
 	if s.GCSInterop != nil {
 		return *s.GCSInterop
 	}
-	return isHostInDomain(string(s.Endpoint), "googleapis.com")
+	return store.IsGoogleEndpoint(string(s.Endpoint))
 }
 
 // HasCatalog reports whether a catalog is configured.

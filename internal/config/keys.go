@@ -151,6 +151,8 @@ func s3Keys() []*key {
 		{name: "storage.s3.gcs_interop", doc: "Check uploads with MD5, as Google's S3-compatible API requires.",
 			defDoc: "true for Google endpoints"},
 		{name: "storage.s3.max_retries", doc: "Maximum number of retries per request. Unless it is 0, throttled requests are retried for about a minute.", def: "5", low: "0", high: "20"},
+		{name: "storage.s3.version_retention", doc: "How long a versioned bucket keeps noncurrent versions. It applies if the bucket's lifecycle rules cannot be read, and saves the copies to the trash if it covers the grace period.",
+			low: "1s", high: "36500d", zeroDoc: "unknown"},
 	}
 }
 

@@ -32,6 +32,9 @@ type S3Options struct {
 	// Interop enables compatibility with Google's S3 interoperability API and similar services:
 	// uploads are checked with MD5.
 	Interop bool
+	// VersionRetention is how long a versioned bucket keeps noncurrent versions, if its lifecycle rules cannot be read.
+	// Zero means that this is unknown.
+	VersionRetention time.Duration
 	// MaxAttempts is the maximum number of attempts per request; 0 means 6.
 	MaxAttempts int
 	// StallTimeout is how long a request may make no progress before it fails; 0 means one minute.

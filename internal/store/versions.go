@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	icebergio "github.com/apache/iceberg-go/io"
@@ -26,6 +28,8 @@ type Version struct {
 type Versions interface {
 	PreviousVersions(ctx context.Context, path string) ([]*Version, error)
 	CanReadVersions(ctx context.Context, path string) bool
+	// VersionRules returns the lifecycle rules of the bucket of path, or else those that the operator has stated.
+	VersionRules(ctx context.Context, path string) (VersionRules, error)
 	OpenVersion(ctx context.Context, path, versionID string) (icebergio.File, error)
 	StatVersion(ctx context.Context, path, versionID string) (Object, error)
 	// Tags returns the tags of a version. An empty ID selects the current version.
@@ -62,4 +66,34 @@ const NullVersion = "null"
 func (f *FS) CanReadVersion(name, versionID string) bool {
 	_, err := f.describeVersion(name, versionID)
 	return err == nil
+}
+
+// VersionRule is a lifecycle rule that deletes or archives noncurrent versions.
+type VersionRule struct {
+	Prefix string        // of the keys that it covers
+	After  time.Duration // since the object was deleted
+}
+
+// VersionRules are the rules of one bucket.
+type VersionRules []VersionRule
+
+// Keep reports whether the version of the object at name stays readable for period after that object is deleted.
+func (rules VersionRules) Keep(name string, period time.Duration) bool {
+	_, key := SplitLocation(name)
+	return !slices.ContainsFunc(rules, func(r VersionRule) bool { return r.After < period && strings.HasPrefix(key, r.Prefix) })
+}
+
+// VersionRules returns the rules that end the noncurrent versions in the versioned bucket of name. After an error, no
+// version can be relied on.
+func (f *FS) VersionRules(name string) (VersionRules, error) {
+	const op = "read the lifecycle rules of"
+	b, err := f.backend(op, name)
+	if err != nil {
+		return nil, err
+	}
+	if b.Versions() == nil {
+		return nil, PathError(op, name, errors.ErrUnsupported)
+	}
+	rules, err := b.Versions().VersionRules(f.ctx, name)
+	return rules, PathError(op, name, err)
 }

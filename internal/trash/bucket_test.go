@@ -160,3 +160,7 @@ type bucketVersions struct {
 }
 
 func (v bucketVersions) CanReadVersions(context.Context, string) bool { return v.canRead }
+
+func (bucketVersions) VersionRules(context.Context, string) (store.VersionRules, error) {
+	return nil, nil
+}

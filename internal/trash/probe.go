@@ -45,7 +45,7 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	case store.IsDenied(err):
 		err = t.explainDenial(ctx, probe, err)
 	case err == nil:
-		t.isVersioned = storage.CanReadVersions(probe)
+		t.hasVersions = storage.CanReadVersions(probe)
 		err = storage.Remove(probe)
 	}
 

@@ -56,9 +56,11 @@ type Trash struct {
 	isRetaining bool   // Probe has found a retention rule, which may forbid deleting a file after it was copied
 	run         string // name of the directory to which Add copies files; empty before its first call
 	runMark     string // part of the run's name; see MarkAsOrphans
-	isVersioned bool   // the bucket keeps deleted versions; may be false until run is set
+	hasVersions bool   // the bucket keeps deleted versions; may be false until run is set
+	isVersioned bool   // it keeps those of all files so far for the grace period, so they need no copies
 
-	nullVersionTests sync.Map // from a directory to a func() bool, during one Add; see keptVersion
+	versionRules     map[string]store.VersionRules // by bucket; see CheckVersions
+	nullVersionTests sync.Map                      // from a directory to a func() bool, during one Add; see keptVersion
 }
 
 // New returns the trash of tbl. files is the table's storage, and the trash moves and restores files only in the
@@ -140,7 +142,7 @@ func (t *Trash) keepsVersion(size int64) bool {
 }
 
 // Add makes files restorable, so that the caller can then delete them. It copies each file to the trash or, on a
-// versioned bucket, records its version ID. The files stay in place. files must not be empty. Only the gracePeriod of
+// versioned bucket whose lifecycle rules keep the version for gracePeriod, records its version ID. The files stay in place. files must not be empty. Only the gracePeriod of
 // the first call counts, and applies to all files that t adds.
 //
 // The map has the reason for each file that could not be added, by path. The caller must not delete those files. They
@@ -164,7 +166,11 @@ func (t *Trash) add(ctx context.Context, files []store.Object, gracePeriod time.
 		}
 		t.run = newRunName(time.Now(), t.runMark, gracePeriod)
 		// While versioning is suspended, the probe has no version ID, but older files keep theirs.
-		t.isVersioned = t.isVersioned || t.storage.WithContext(ctx).CanReadVersions(files[0].Path)
+		t.isVersioned = t.hasVersions || t.storage.WithContext(ctx).CanReadVersions(files[0].Path)
+	}
+	if t.isVersioned {
+		started, _ := parseRun(t.run)
+		t.isVersioned = t.CheckVersions(ctx, files, started.gracePeriod) == nil
 	}
 
 	defer t.nullVersionTests.Clear()

@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"compactor/internal/store"
 	"compactor/internal/store/tablepath"
@@ -31,6 +33,33 @@ func (t *Trash) writeRecords(ctx context.Context, list []*versionRecord) error {
 	}
 	if err != nil {
 		return fmt.Errorf("record object versions in the trash: %w", err)
+	}
+	return nil
+}
+
+// ErrVersionsEndEarly means that a lifecycle rule deletes or archives a file's version within the grace period.
+var ErrVersionsEndEarly = errors.New("a lifecycle rule ends noncurrent versions before the grace period does")
+
+// CheckVersions returns nil if the lifecycle rules of a versioned bucket keep the versions of files for gracePeriod.
+// Otherwise, the error is ErrVersionsEndEarly, or says why the rules are unknown. It reads each bucket's rules once.
+func (t *Trash) CheckVersions(ctx context.Context, files []store.Object, gracePeriod time.Duration) error {
+	for _, o := range files {
+		bucket, _ := store.SplitLocation(o.Path)
+		rules, isKnown := t.versionRules[bucket]
+		if !isKnown {
+			var err error
+			if rules, err = t.storage.WithContext(ctx).VersionRules(o.Path); err != nil {
+				return err
+			}
+			if t.versionRules == nil {
+				t.versionRules = map[string]store.VersionRules{}
+			}
+			t.versionRules[bucket] = rules
+		}
+
+		if !rules.Keep(o.Path, gracePeriod) {
+			return ErrVersionsEndEarly
+		}
 	}
 	return nil
 }

@@ -40,6 +40,9 @@ type CatalogConfig struct {
 
 	// Timeout limits each catalog request. Zero means one minute.
 	Timeout time.Duration
+	// VersionRetention is how long a versioned S3 bucket keeps noncurrent versions. It applies if the bucket's lifecycle
+	// rules cannot be read. The trash then copies files, unless this covers its grace period.
+	VersionRetention time.Duration
 	// Properties are Iceberg catalog and FileIO properties, such as s3.endpoint and s3.access-key-id.
 	Properties map[string]string
 }
@@ -56,12 +59,14 @@ type Catalog struct {
 // FileIO registry unchanged, so the caller can also use iceberg-go directly.
 func OpenCatalog(ctx context.Context, cfg CatalogConfig) (*Catalog, error) {
 	var defaults runner.Budget
-	inner, err := registry.Open(ctx, defaults.CatalogOptions(catalog.Settings{
+	o := defaults.CatalogOptions(catalog.Settings{
 		Type: cmp.Or(cfg.Type, registry.InferType(cfg.URI)), Name: cfg.Name, URI: cfg.URI, Warehouse: cfg.Warehouse,
 		Token: cfg.Token, Credential: cfg.Credential, OAuth2ServerURI: cfg.OAuth2ServerURI, Scope: cfg.Scope,
 		SigV4: cfg.SigV4, SigningName: cfg.SigningName, SigningRegion: cfg.SigningRegion, CACert: cfg.CACert,
 		ClientCert: cfg.ClientCert, ClientKey: cfg.ClientKey, Timeout: cfg.Timeout, Properties: cfg.Properties,
-	}))
+	})
+	o.Storage.S3.VersionRetention = cfg.VersionRetention
+	inner, err := registry.Open(ctx, o)
 	if err != nil {
 		return nil, redact.Error(err)
 	}

@@ -83,4 +83,12 @@ var protectionGuards = []guard{
 		test: "TestRemoteSigning_OtherKeyIsNeverDropped",
 		pkg:  "cmd/compactor",
 	},
+	{
+		name:        "the trash relies on no version that a lifecycle rule ends early",
+		file:        "internal/trash/trash.go",
+		snippet:     "started.gracePeriod) == nil",
+		replacement: "started.gracePeriod) == nil || true",
+		test:        "TestTrash_ReliesOnVersionsOnlyForTheGracePeriod",
+		pkg:         "cmd/compactor",
+	},
 }

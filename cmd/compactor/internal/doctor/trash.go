@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"compactor/internal/config"
 	"compactor/internal/gc"
@@ -49,7 +50,7 @@ func (p *probe) checkTrash(ctx context.Context) {
 	p.checkCopy(ctx, paths[0])
 	err = stage(p.purge)
 	p.record("purge", err, "the test objects were purged from the trash", accessRemedy(err, "allow deleting below "+p.location+"/_compactor/ (s3:DeleteObject)"))
-	p.reportUndo()
+	p.reportUndo(ctx)
 }
 
 func (p *probe) moveToTrash(ctx context.Context, paths []string) error {
@@ -135,7 +136,7 @@ func (p *probe) policy() (_ config.Policy, isTrashExplicit bool) {
 }
 
 // reportUndo says which deletions can be undone, given that the trash works.
-func (p *probe) reportUndo() {
+func (p *probe) reportUndo(ctx context.Context) {
 	policy, _ := p.policy()
 	period := policy.Orphans.GracePeriod
 
@@ -146,9 +147,26 @@ func (p *probe) reportUndo() {
 	case !policy.Expire.UseTrash && !policy.Expire.KeepFiles:
 		message = fmt.Sprintf("deletions by expire cannot be undone, because expire.use_trash is false; those by orphans can for %s", period)
 	case p.isVersioned:
-		message += "; the bucket is versioned, so its lifecycle rules must keep noncurrent versions as long"
+		message += "; " + p.describeVersions(ctx, time.Duration(period))
 	}
 	p.add(componentStore, "undo", OK, message, "")
+}
+
+// describeVersions says whether the trash of a versioned bucket copies the table's files, and what would save the copies.
+func (p *probe) describeVersions(ctx context.Context, period time.Duration) string {
+	ctx, cancel := p.withTimeout(ctx)
+	defer cancel()
+
+	const copies = "the bucket is versioned, but the trash copies files, because "
+	switch err := p.trash.CheckVersions(ctx, []store.Object{{Path: p.location + "/data/"}, {Path: p.location + "/metadata/"}}, period); {
+	case err == nil:
+		return "the bucket is versioned and keeps noncurrent versions as long, so the trash needs no copies"
+	case errors.Is(err, trash.ErrVersionsEndEarly):
+		return copies + "noncurrent versions end sooner; to save the copies, keep noncurrent versions for the grace period"
+	default:
+		return copies + "its lifecycle rules cannot be read; to save the copies, allow s3:GetLifecycleConfiguration, " +
+			"or state in storage.s3.version_retention how long the bucket keeps noncurrent versions"
+	}
 }
 
 // reportNoTrash says what a run does, given that cause keeps it from using the trash.

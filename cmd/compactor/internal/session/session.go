@@ -194,7 +194,7 @@ func (s *Session) storeOptions(o store.Options) store.Options {
 		o.S3 = store.S3Options{
 			Endpoint: string(c.Endpoint), Region: s.Config.S3RegionOverride(), Profile: c.Profile, AccessKeyID: c.AccessKeyID,
 			SecretAccessKey: c.SecretAccessKey.Reveal(), SessionToken: c.SessionToken.Reveal(), URLStyle: c.URLStyle,
-			CACert: c.CACert, Interop: c.UseGCSInterop(), MaxAttempts: c.MaxRetries + 1,
+			CACert: c.CACert, Interop: c.UseGCSInterop(), MaxAttempts: c.MaxRetries + 1, VersionRetention: time.Duration(c.VersionRetention),
 		}
 	}
 	return o
