@@ -120,7 +120,8 @@ func (res *Result) startOver(ctx context.Context, tbl *table.Table, found defect
 
 	*res = next
 	if res.Err == nil {
-		res.rewriter.rewriteGroup(ctx, tbl, res.files.Part(tableio.NewUploadBudget(0)), res, func() {})
+		newFiles := func() *tableio.Files { return res.files.Part(tableio.NewUploadBudget(0)) }
+		res.rewriter.rewriteGroup(ctx, tbl, newFiles, res, func() {})
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"compactor/internal/parquet/schema"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
+	"compactor/internal/store"
 )
 
 // groupWriter holds the state of one attempt to rewrite a file group. An inputReader loads the input row groups, and
@@ -34,6 +35,8 @@ type groupWriter struct {
 	group    planner.Group
 	memory   groupMemory
 	share    *resourceShare
+	// encryption chooses the encryption of the outputs.
+	encryption *store.Inputs
 	// order is the order into which the rows are sorted. It has no keys for bin-packing, which keeps the input order.
 	order rowsort.Order
 
@@ -168,6 +171,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	// Set up the reader and the writer, and pass all rows through them.
 	writer := &groupWriter{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
 	defer writer.share.release()
+	writer.encryption = res.encryption
 	if writer.order, err = withClusterRanks(ctx, src, writer.group, order, memory); err != nil {
 		return err
 	}
@@ -251,7 +255,7 @@ func (w *groupWriter) prepare(ctx context.Context, src datafile.Source, deleted 
 	// Create the writer and the reader. Both need the deleted rows: the writer to estimate sizes, and the reader to
 	// omit them.
 	w.limits = newRowGroupLimits(w.tbl, w.group, w.memory.output)
-	w.output = newOutputWriter(w.tbl, w.group, storage.DerivedFrom(newestPath(w.tbl, w.group.Files)), newSizer(w.tbl, w.group, deleted))
+	w.output = newOutputWriter(w.tbl, w.group, storage.DerivedFrom(w.group.Files[0].Data.FilePath()).MergedFrom(w.encryption), newSizer(w.tbl, w.group, deleted))
 	w.output.onAppend = w.reportWritten
 	w.output.limits = w.limits
 	w.output.held = fragmentBuffer{limits: w.limits, maxBytes: w.memory.fragments}

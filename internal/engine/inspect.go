@@ -34,26 +34,36 @@ type SkippedFile struct {
 }
 
 // SkipReasons summarizes skipped files for a report. describe turns the error of a file into a message, and files with
-// the same message become one planner.Skip. So do all archived files, which need no attention.
+// the same message become one planner.Skip. Archived files and those with a retired key need no attention.
 func SkipReasons(files []SkippedFile, describe func(error) string) []planner.Skip {
-	var out, archived planner.Skips
+	var out, archived, retired planner.Skips
 	for _, f := range files {
-		if errors.Is(f.Err, store.ErrArchived) {
+		switch {
+		case errors.Is(f.Err, store.ErrArchived):
 			archived.AddFile(f.File, "the file or one of its delete files is in an archive storage class")
 			archived[0].Limitation = outcome.LimitationArchived
-		} else {
+		case errors.Is(f.Err, errRetiredKey):
+			retired.AddFile(f.File, errRetiredKey.Error())
+			retired[0].Limitation = outcome.LimitationRetiredKey
+		default:
 			out.AddFile(f.File, describe(f.Err))
 		}
 	}
-	return append(out, archived...)
+	return slices.Concat(out, archived, retired)
+}
+
+// pathsOf returns the set of the paths of skipped files.
+func pathsOf(skipped []SkippedFile) map[string]bool {
+	paths := make(map[string]bool, len(skipped))
+	for _, s := range skipped {
+		paths[s.File.FilePath()] = true
+	}
+	return paths
 }
 
 // withoutSkipped returns the files that are not skipped.
 func withoutSkipped(files []snapshot.File, skipped []SkippedFile) []snapshot.File {
-	isSkipped := make(map[string]bool, len(skipped))
-	for _, s := range skipped {
-		isSkipped[s.File.FilePath()] = true
-	}
+	isSkipped := pathsOf(skipped)
 	return slices.DeleteFunc(slices.Clone(files), func(f snapshot.File) bool { return isSkipped[f.Data.FilePath()] })
 }
 

@@ -8,6 +8,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parquet/column"
 	"compactor/internal/planner"
+	"compactor/internal/store"
 	"compactor/internal/store/tableio"
 )
 
@@ -50,6 +51,8 @@ type Result struct {
 	// untrusted has the paths of the inputs whose pages and statistics must not be moved, because Verify has found them
 	// to be inconsistent.
 	untrusted map[string]bool
+	// encryption chooses the encryption of the outputs. It is nil for a group that another process rewrote.
+	encryption *store.Inputs
 	// rewriter rewrote the group, and can do so again. It is nil for a group that another process rewrote.
 	rewriter *Rewriter
 	// created has the path of every file that the rewrite of the group created.

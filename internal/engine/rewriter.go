@@ -191,7 +191,8 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 		workers <- struct{}{}
 		running.Go(func() {
 			results[i] = Result{Group: g, rewriter: r, files: files, cache: cache}
-			r.rewriteGroup(ctx, tbl, files.Part(budget).InBackground(ctx), &results[i], releaseWorker)
+			newFiles := func() *tableio.Files { return files.Part(budget).InBackground(ctx) }
+			r.rewriteGroup(ctx, tbl, newFiles, &results[i], sync.OnceFunc(releaseWorker))
 			cache.Release(dataFiles(g)...)
 		})
 	}
@@ -200,20 +201,32 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 }
 
 // rewriteGroup rewrites res.Group, waits for its uploads and completes res. After a failure, it sets res.Err and deletes
-// the outputs. It calls releaseWorker as soon as only uploads remain, so that the next group can start.
-func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *tableio.Files, res *Result, releaseWorker func()) {
+// the outputs. It calls releaseWorker as soon as only uploads remain, so that the next group can start. If the outputs
+// have the wrong encryption, it starts over with another result of newFiles.
+func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, newFiles func() *tableio.Files, res *Result, releaseWorker func()) {
 	g := res.Group
 	tbl = g.OutputTable(tbl)
 	res.countInputs()
 	start := time.Now()
 
-	err := r.rewriteUsable(ctx, datafile.Source{Table: tbl, Files: files}, res)
+	var files *tableio.Files
+	var err error
+	res.encryption = newInputs(tbl, g.Files)
+	for retries := true; retries; {
+		files = newFiles()
+		err = r.rewriteUsable(ctx, datafile.Source{Table: tbl, Files: files}, res)
 
-	// Wait for the uploads even after an error. An upload that is still running could fail, or create its file after
-	// the cleanup.
-	releaseWorker()
-	if uploadErr := files.Flush(); uploadErr != nil {
-		err = errors.Join(err, uploadErr)
+		// Wait for the uploads even after an error. An upload that is still running could fail, or create its file
+		// after the cleanup.
+		releaseWorker()
+		if uploadErr := files.Flush(); uploadErr != nil {
+			err = errors.Join(err, uploadErr)
+		}
+		if retries, err = res.reviewEncryption(ctx, tbl, err); retries {
+			_, err = files.Remove(ctx, tbl, files.Created())
+			retries = err == nil
+			res.forgetOutputs()
+		}
 	}
 	res.Elapsed = time.Since(start)
 	res.created = files.Created()
@@ -230,12 +243,17 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, files *ta
 			res.Err = errors.Join(res.Err, removeErr)
 			res.Orphans = files.Created()
 		}
-		res.Outputs = nil
-		res.RowsOut = 0
-		res.BytesOut = 0
+		res.forgetOutputs()
 	}
 
 	r.logResult(ctx, tbl, *res)
+}
+
+// forgetOutputs resets res after its outputs have been deleted.
+func (res *Result) forgetOutputs() {
+	res.Outputs = nil
+	res.RowsOut = 0
+	res.BytesOut = 0
 }
 
 // rewriteUsable writes the outputs of res.Group, in several attempts if necessary. If an attempt fails because of an
@@ -297,6 +315,10 @@ func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *R
 func (res *Result) skip(skipped []SkippedFile) error {
 	var worthwhile bool
 	res.Skipped = append(res.Skipped, skipped...)
+	if res.encryption != nil {
+		isSkipped := pathsOf(skipped)
+		res.encryption.Drop(func(path string) bool { return isSkipped[path] })
+	}
 	res.Group, worthwhile = res.Group.WithFiles(withoutSkipped(res.Group.Files, skipped))
 	if res.countInputs(); !worthwhile {
 		return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("data file %s: %w", skipped[0].File.FilePath(), skipped[0].Err))

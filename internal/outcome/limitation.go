@@ -12,6 +12,7 @@ const (
 	LimitationFileFormat      Limitation = "file-format" // ORC or Avro
 	LimitationEncryption      Limitation = "encryption"
 	LimitationArchived        Limitation = "archived"           // files are in an archive storage class
+	LimitationRetiredKey      Limitation = "retired-key"        // old files have a key that may no longer encrypt
 	LimitationGCDisabled      Limitation = "gc-disabled"        // gc.enabled=false
 	LimitationNessie          Limitation = "nessie"             // only Nessie GC may delete files
 	LimitationDeletesDisabled Limitation = "deletes-disabled"   // s3.delete-enabled=false
@@ -31,7 +32,7 @@ const (
 // Limitations returns every Limitation.
 func Limitations() []Limitation {
 	return []Limitation{
-		LimitationFileFormat, LimitationEncryption, LimitationArchived, LimitationGCDisabled, LimitationNessie,
+		LimitationFileFormat, LimitationEncryption, LimitationArchived, LimitationRetiredKey, LimitationGCDisabled, LimitationNessie,
 		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch, LimitationUnpublishedBranch,
 		LimitationUnregisteredCommit, LimitationReplicationLag, LimitationSharedLocation,

@@ -33,6 +33,7 @@ var ErrKeyDenied = errors.New("the encryption key cannot be used")
 type Model struct {
 	metadataFile string   // of the table
 	sources      []string // in order of preference
+	inputs       *Inputs  // if not nil, it chooses the encryption instead of sources
 	isCopy       bool     // the new file is a copy of the only source
 	isTemporary  bool     // see Copy.IsTemporary
 	versionID    string   // of the source of a copy; empty for the current version
@@ -90,8 +91,20 @@ func (m Model) IsTemporary() bool { return m.isTemporary }
 // Encryption returns the encryption that a new object inherits. It sends a request only if the source has not been read
 // recently, so call it as late as possible.
 func (m Model) Encryption(ctx context.Context) (Encryption, error) {
+	if m.inputs != nil {
+		return m.inputs.choose(ctx, m.files)
+	}
 	p, err := m.protection(ctx)
 	return p.Encryption, err
+}
+
+// CheckEncryption returns ErrEncryptionChanged if an input that has been read since the call of Encryption needs another.
+// Call it before each further part of an upload.
+func (m Model) CheckEncryption(ctx context.Context) (err error) {
+	if m.inputs != nil {
+		_, err = m.inputs.choose(ctx, m.files)
+	}
+	return err
 }
 
 // Tags returns the tags that a copy inherits. It returns none for any other file, or if the job may not read them.

@@ -288,3 +288,35 @@ func TestAzure_InheritsEncryptionScope(t *testing.T) {
 	files := newStore(t, store.Options{Azure: options}).FS(t.Context(), nil)
 	requireInheritsKey(t, files, "abfss://container@"+azureHost+"/", written, "finance")
 }
+
+func TestInputs_NoRowIsSentWithLessProtection(t *testing.T) {
+	b := newProtectedBucket(t)
+	secret, plain := b.root+"secret", b.root+"plain"
+	require.NoError(t, b.open(withKMS).WriteFile(secret, []byte("x")))
+	require.NoError(t, b.open(nil).WriteFile(plain, []byte("x")))
+
+	t.Run("an input is read during the upload", func(t *testing.T) {
+		files, inputs := b.open(nil), store.NewInputs(b.root, []string{plain, secret})
+		write := func(w store.Writer) error {
+			if _, err := w.Write(make([]byte, 6*mib)); err != nil {
+				return err
+			}
+			requireContent(t, files, secret, []byte("x"))
+			_, err := w.Write([]byte("x"))
+			return err
+		}
+		require.ErrorIs(t, writeObject(t, files.MergedFrom(inputs), b.root+"parts", write), store.ErrEncryptionChanged)
+
+		_, _, err := inputs.Restart(t.Context(), files)
+		require.NoError(t, err)
+		require.NoError(t, writeObject(t, files.MergedFrom(inputs), b.root+"parts", write))
+		require.NoError(t, inputs.Confirm(t.Context(), files))
+		require.Equal(t, minioKey, b.encryption("parts"))
+	})
+
+	t.Run("an input is never read", func(t *testing.T) {
+		files, inputs := b.open(nil), store.NewInputs(b.root, []string{plain, secret})
+		require.NoError(t, files.MergedFrom(inputs).WriteFile(b.root+"new", []byte("x")))
+		require.ErrorIs(t, inputs.Confirm(t.Context(), files), store.ErrEncryptionChanged)
+	})
+}

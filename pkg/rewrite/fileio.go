@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	iceio "github.com/apache/iceberg-go/io"
@@ -24,8 +25,12 @@ type callerIO struct {
 
 	view      *store.FS
 	checksKey bool
-	source    string // the file whose key new objects must have, or ""
+	// wantedKey returns the key that new objects must have, or "" if any will do. It is nil if they have no source.
+	wantedKey func() (sourceKey, error)
 }
+
+// sourceKey is a KMS key or an encryption scope, and a file that has it.
+type sourceKey struct{ key, source string }
 
 var _ tableio.Adapted = callerIO{}
 
@@ -44,8 +49,18 @@ func newCallerIO(ctx context.Context, tbl *table.Table, files iceio.IO, o Option
 
 func (c callerIO) ReadOnly() *store.FS { return c.view }
 
-func (c callerIO) DerivedFrom(source string) tableio.Adapted {
-	c.source = source
+func (c callerIO) DerivedFrom(sources ...string) tableio.Adapted {
+	c.wantedKey = sync.OnceValues(func() (sourceKey, error) {
+		for _, source := range sources {
+			if source == "" {
+				continue
+			}
+			if key, err := c.keyOf(source); key != "" || err != nil {
+				return sourceKey{key: key, source: source}, err
+			}
+		}
+		return sourceKey{}, nil
+	})
 	return c
 }
 
@@ -80,21 +95,21 @@ func (c callerIO) writable() (iceio.WriteFileIO, error) {
 	return base, nil
 }
 
-// checkKey deletes the new object at name and returns store.ErrKeyDenied, unless it has the key of c.source. Any key will
-// do if the source has none.
+// checkKey deletes the new object at name and returns store.ErrKeyDenied, unless it has the key of its sources. Any key
+// will do if they have none.
 func (c callerIO) checkKey(name string) error {
-	if c.source == "" {
+	if c.wantedKey == nil {
 		return nil
 	}
-	want, err := c.keyOf(c.source)
-	if err != nil || want == "" {
+	want, err := c.wantedKey()
+	if err != nil || want.key == "" {
 		return err
 	}
-	if got, err := c.keyOf(name); err != nil || got == want {
+	if got, err := c.keyOf(name); err != nil || got == want.key {
 		return err
 	}
 	return errors.Join(fmt.Errorf("%s is encrypted with the key %s, which the table's FileIO does not use for new objects; "+
-		"use package maintenance, or set Options.AllowOtherEncryption: %w", c.source, want, store.ErrKeyDenied), c.Remove(name))
+		"use package maintenance, or set Options.AllowOtherEncryption: %w", want.source, want.key, store.ErrKeyDenied), c.Remove(name))
 }
 
 // keyOf returns the KMS key or the encryption scope of an object, or "" if it has none or the FileIO does not tell.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -137,10 +138,10 @@ func TestProtection_EveryLocalFileKeepsTheMode(t *testing.T) {
 	}
 }
 
-func TestProtection_OutputFollowsNewestInput(t *testing.T) {
+func TestProtection_OutputIsEncryptedIfAnyInputIs(t *testing.T) {
 	t.Parallel()
 	for _, version := range []string{"1", "2"} {
-		for encrypted, want := range []string{"", "", kmsKey} {
+		for encrypted, want := range []string{kmsKey, kmsKey, kmsKey, ""} {
 			k := newKMSTable(t)
 			tbl := k.CreateTable(k.Ident, steptest.WithProps(table.PropertyFormatVersion, version))
 			for i := range 3 {
@@ -168,12 +169,10 @@ func TestProtection_OutputFollowsNewestInput(t *testing.T) {
 func TestProtection_DeniedKeySkipsOnlyItsGroup(t *testing.T) {
 	t.Parallel()
 	k := newKMSTable(t)
-	inputs := tabletest.Files(t, k.CreateWithFiles(2))
+	inputs := k.appendFiles(2, 1)
+	slices.Reverse(inputs)
 	k.encrypt(inputs[0])
-	k.proxy.Handle(testenv.Rule{
-		Match:  func(r *http.Request) bool { return r.Header.Get("X-Amz-Server-Side-Encryption") != "" },
-		Action: testenv.RespondWithoutForward(http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>"),
-	})
+	k.denyKey()
 
 	rep, err := k.Apply(steptest.OneGroupPerFile(maintenance.CompactOptions{RewriteAll: true}))
 	require.ErrorIs(t, err, outcome.ErrPartial)
@@ -184,4 +183,58 @@ func TestProtection_DeniedKeySkipsOnlyItsGroup(t *testing.T) {
 	live := tabletest.Files(t, k.Load())
 	require.Contains(t, live, inputs[0])
 	require.NotContains(t, live, inputs[1])
+}
+
+// appendFiles creates the table with n commits of one file each, and returns the files, oldest first.
+func (k kmsTable) appendFiles(n, rows int) (paths []string) {
+	tbl := k.CreateTable(k.Ident)
+	for i := range n {
+		tbl = tabletest.Append(k.T, tbl, tabletest.SequentialRows(i*rows, rows))
+		paths = append(paths, slices.DeleteFunc(tabletest.Files(k.T, tbl), func(p string) bool { return slices.Contains(paths, p) })...)
+	}
+	return paths
+}
+
+func (k kmsTable) denyKey() {
+	k.proxy.Handle(testenv.Rule{
+		Match:  func(r *http.Request) bool { return r.Header.Get("X-Amz-Server-Side-Encryption") != "" },
+		Action: testenv.RespondWithoutForward(http.StatusForbidden, "<Error><Code>AccessDenied</Code></Error>"),
+	})
+}
+
+func TestProtection_RetiredKeyLeavesOnlyItsFiles(t *testing.T) {
+	t.Parallel()
+	k := newKMSTable(t)
+	inputs := k.appendFiles(6, 1)
+	k.encrypt(inputs[:3]...)
+	rows := tabletest.Rows(t, k.Load())
+	k.denyKey()
+
+	for _, want := range []outcome.Status{outcome.Done, outcome.NothingToDo} {
+		rep, err := k.Apply(maintenance.CompactOptions{MinInputFiles: 2})
+		require.NoError(t, err)
+		require.Equal(t, want, rep.Status)
+		require.Equal(t, outcome.LimitationRetiredKey, rep.SkipLimitation())
+		require.Subset(t, tabletest.Files(t, k.Load()), inputs[:3])
+		require.Len(t, tabletest.Files(t, k.Load()), 4)
+	}
+	require.Equal(t, rows, tabletest.Rows(t, k.Load()))
+}
+
+// The test server has only one key, so the oldest file pretends to have another, with which no write would succeed.
+func TestProtection_OutputGetsTheNewestKey(t *testing.T) {
+	t.Parallel()
+	k := newKMSTable(t)
+	inputs := k.appendFiles(3, 1)
+	k.encrypt(inputs[:2]...)
+	k.proxy.Handle(testenv.Rule{
+		Match: func(r *http.Request) bool { return path.Base(r.URL.Path) == path.Base(inputs[0]) },
+		Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
+			header.Set("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id", "arn:aws:kms:older")
+			return status, body
+		}),
+	})
+
+	k.RewriteAll()
+	require.Equal(t, kmsKey, k.keyOf(tabletest.Files(t, k.Load())[0]))
 }

@@ -240,7 +240,16 @@ func (t *Tally) commitDeletes(plan *planner.Plan, removed, added []iceberg.DataF
 // is the explanation to report if there was nothing to do.
 func (t *Tally) conclude(noWork string) error {
 	committer, rep := t.committer, t.rep
-	switch unfinished := len(rep.Failed) + len(rep.Skipped); {
+
+	// Files with a retired key are meant to stay, so they make no compaction partial.
+	unfinished := len(rep.Failed)
+	for _, skip := range rep.Skipped {
+		if skip.Limitation != outcome.LimitationRetiredKey {
+			unfinished++
+		}
+	}
+
+	switch {
 	case t.Commits()+unfinished == 0:
 		rep.Detail = noWork
 		return committer.Conclude(outcome.NothingToDo, result.AlreadyCompacted)

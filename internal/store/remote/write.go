@@ -116,6 +116,10 @@ func (d *draft) nextPart() (int32, error) {
 			return 0, TranslateWriteError(err, d.loc)
 		}
 		d.upload = upload
+	} else if !d.backend.HasEncryptionSetting {
+		if err := store.ModelOf(d.ctx).CheckEncryption(d.ctx); err != nil {
+			return 0, err
+		}
 	}
 	d.parts++
 	return d.parts, nil

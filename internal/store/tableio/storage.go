@@ -36,6 +36,20 @@ func (s *Storage) DerivedFrom(source string) *Storage {
 	return &view
 }
 
+// MergedFrom returns a view of s whose new objects get the encryption that inputs chooses.
+func (s *Storage) MergedFrom(inputs *store.Inputs) *Storage {
+	view := *s
+	switch files := s.base.(type) {
+	case *store.FS:
+		view.base = files.MergedFrom(inputs)
+	case Adapted:
+		if paths := inputs.Paths(); len(paths) > 0 {
+			view.base = files.DerivedFrom(paths...)
+		}
+	}
+	return &view
+}
+
 // ReadLimit lets store.ReadLimitOf see the wrapped storage.
 func (s *Storage) ReadLimit() int64 { return store.ReadLimitOf(s.base) }
 

@@ -34,8 +34,8 @@ type Adapted interface {
 
 	// ReadOnly returns a view of the same files that reads, describes and lists them.
 	ReadOnly() *store.FS
-	// DerivedFrom returns a view whose new files must be as protected as the file at source.
-	DerivedFrom(source string) Adapted
+	// DerivedFrom returns a view whose new files must be as protected as the first of sources that has a key.
+	DerivedFrom(sources ...string) Adapted
 }
 
 // Open returns the object store of tbl, bound to ctx. Nothing that is written to it is recorded. It fails unless the

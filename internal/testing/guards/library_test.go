@@ -19,7 +19,7 @@ var libraryGuards = []guard{
 	{
 		name:        "package rewrite keeps no object that lacks the key of its input",
 		file:        "pkg/rewrite/fileio.go",
-		snippet:     "err != nil || got == want {",
+		snippet:     "err != nil || got == want.key {",
 		replacement: "err != nil || got == want || true {",
 		test:        "TestRewrite_RequiresKeyOfInputs",
 	},

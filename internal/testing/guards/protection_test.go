@@ -20,9 +20,9 @@ var protectionGuards = []guard{
 	{
 		name:        "outputs get the key of the newest input",
 		file:        "internal/engine/protection.go",
-		snippet:     "committedAt(newest))) >= 0 {",
-		replacement: "committedAt(newest))) < 0 {",
-		test:        "TestProtection_OutputFollowsNewestInput",
+		snippet:     "cmp.Compare(b.SequenceNumber, a.SequenceNumber)",
+		replacement: "cmp.Compare(a.SequenceNumber, b.SequenceNumber)",
+		test:        "TestProtection_OutputGetsTheNewestKey",
 		pkg:         "internal/step/compact",
 	},
 	{
@@ -90,5 +90,21 @@ var protectionGuards = []guard{
 		replacement: "started.gracePeriod) == nil || true",
 		test:        "TestTrash_ReliesOnVersionsOnlyForTheGracePeriod",
 		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "an output is encrypted if any input is",
+		file:        "internal/engine/groupwriter.go",
+		snippet:     ".MergedFrom(w.encryption)",
+		replacement: ".MergedFrom(newInputs(w.tbl, nil))",
+		test:        "TestProtection_OutputIsEncryptedIfAnyInputIs",
+		pkg:         "internal/step/compact",
+	},
+	{
+		name:        "no part of an upload has rows that need another key",
+		file:        "internal/store/remote/write.go",
+		snippet:     "} else if !d.backend.HasEncryptionSetting {",
+		replacement: "} else if false {",
+		test:        "TestInputs_NoRowIsSentWithLessProtection",
+		pkg:         "internal/store",
 	},
 }
