@@ -42,7 +42,7 @@ func (f *fileIOFactory) fs(ctx context.Context) (icebergio.IO, error) {
 	if err != nil {
 		return nil, err
 	}
-	return files.WithScope(append(Locations(ctx), f.ownDirs...)...), nil
+	return files.WithScope(f.ownDirs...), nil
 }
 
 // open returns the table's storage, bound to ctx. The caller must set its scope. To renew vended credentials, the table

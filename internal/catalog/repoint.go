@@ -74,7 +74,7 @@ func (c *Catalog) LoadVersion(ctx context.Context, ident table.Identifier, locat
 		if err != nil {
 			return nil, err
 		}
-		return files.WithScope(append(Locations(ctx), ownDirs...)...), nil
+		return files.WithScope(ownDirs...), nil
 	}, c), nil
 }
 

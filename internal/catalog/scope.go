@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -10,20 +9,6 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/store/tablepath"
 )
-
-type locationsKey struct{}
-
-// WithLocations returns a context in which the storage of a table may also delete and restore files in dirs.
-// They must come from the operator, and never from a table.
-func WithLocations(ctx context.Context, dirs []string) context.Context {
-	return context.WithValue(ctx, locationsKey{}, slices.Concat(Locations(ctx), dirs))
-}
-
-// Locations returns the directories that WithLocations has added to ctx.
-func Locations(ctx context.Context) []string {
-	dirs, _ := ctx.Value(locationsKey{}).([]string)
-	return slices.Clone(dirs)
-}
 
 // ownDirs returns the directories in which a table may delete files without the operator's permission
 // (docs/adr/0011-table-metadata-is-untrusted.md).

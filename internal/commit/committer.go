@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -18,6 +19,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
@@ -56,6 +58,10 @@ type Config struct {
 	// means a default.
 	Memory int64
 
+	// Locations are the directories that the operator has permitted in addition to the table's own. Every table that the
+	// committer loads gets them, and the table that is passed to Begin must have them; see tableio.WithLocations.
+	Locations []string
+
 	// Commands builds the commands that errors suggest.
 	Commands textfmt.Commands
 
@@ -93,6 +99,12 @@ type Config struct {
 
 	// Ownership configures the checks for other users of the table's files. Begin sets its Catalog.
 	Ownership ownership.Options
+}
+
+// WithLocations returns cfg and tbl with further directories that the operator has permitted for one step.
+func (cfg Config) WithLocations(tbl *table.Table, dirs []string) (Config, *table.Table) {
+	cfg.Locations = slices.Concat(cfg.Locations, dirs)
+	return cfg, tableio.WithLocations(tbl, dirs)
 }
 
 // Committer is how one step acquires the claim, reloads its table and commits to one branch. It also collects the
@@ -242,7 +254,7 @@ func (c *Committer) load(ctx context.Context) (*table.Table, error) {
 
 		if loaded := newVersion(tbl.Metadata(), tbl.MetadataLocation()); !loaded.precedes(c.newest) {
 			c.newest = loaded
-			c.tbl = branchview.Table(tbl, c.Result.Branch)
+			c.tbl = branchview.Table(tableio.WithLocations(tbl, c.cfg.Locations), c.Result.Branch)
 			return c.tbl, nil
 		}
 		if time.Now().After(deadline) || backoff.Wait(ctx, delay) != nil {

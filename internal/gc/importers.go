@@ -38,6 +38,8 @@ type importers struct {
 	tbl    *table.Table
 	record records.Record
 	dryRun bool // the record is not written
+	// locations are the directories that the operator has added to the table's own.
+	locations []string
 
 	recorded []string             // the names in the record
 	read     []*ownership.Imports // the tables that were read so far, and have imports
@@ -50,7 +52,10 @@ type importers struct {
 }
 
 func newImporters(owner *ownership.Checker, files *store.FS, tbl *table.Table, dryRun bool) *importers {
-	return &importers{owner: owner, tbl: tbl, record: records.Open(files, tbl.Location(), records.Importers), dryRun: dryRun, users: map[string]bool{}}
+	return &importers{
+		owner: owner, tbl: tbl, record: records.Open(files, tbl.Location(), records.Importers), dryRun: dryRun,
+		locations: files.Locations(), users: map[string]bool{},
+	}
 }
 
 // use reports whether a snapshot of another table references file. The error wraps ErrSkipped if a table that was last
@@ -170,7 +175,7 @@ func (im *importers) readTables(ctx context.Context, idents []table.Identifier) 
 	var blocked error
 	for _, imports := range read {
 		isUnreadable := imports.Err != nil && !errors.Is(imports.Err, icecat.ErrNoSuchTable) && !errors.Is(imports.Err, icecat.ErrNoSuchNamespace)
-		mayStillUse := isUnreadable || slices.ContainsFunc(catalog.Locations(ctx), imports.Uses)
+		mayStillUse := isUnreadable || slices.ContainsFunc(im.locations, imports.Uses)
 		isUser := imports.Uses(im.tbl.Location()) || (mayStillUse && slices.Contains(im.recorded, imports.Table))
 		if isUser {
 			names = append(names, imports.Table)

@@ -425,7 +425,7 @@ func (o *Orphans) checkOrphanRatio(l *listing) error {
 // files. It does so only if the table may have files outside its location. Orphan removal may not find such files. The
 // expiration finds them through its manifest lists and manifests, which are Avro files and now look like orphans.
 func (o *Orphans) keepUnfinishedCleanup(ctx context.Context) error {
-	if o.orphans.count == 0 || len(o.rep.Unlisted)+len(catalog.Locations(ctx)) == 0 {
+	if o.orphans.count == 0 || len(o.rep.Unlisted)+len(o.storage.Locations()) == 0 {
 		return nil
 	}
 	_, pending, err := readPendingDeletes(ctx, o.tbl)

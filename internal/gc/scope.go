@@ -9,10 +9,10 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -41,6 +41,11 @@ func checkLocation(ctx context.Context, owner *ownership.Checker, files *store.F
 // configuration file, and a warning about what the line permits. The line omits the directories of other tables,
 // because it would let this table delete their live files. The advice names those tables instead.
 func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.Table, dirs []string) string {
+	files, err := tableio.Open(ctx, tbl)
+	if err != nil {
+		return outcome.OneLine(err)
+	}
+
 	var clauses, unowned []string
 	for _, dir := range tablepath.DistinctDirs(dirs) {
 		switch other, err := owner.OwnerOf(ctx, tbl, dir); {
@@ -56,7 +61,7 @@ func locationsAdvice(ctx context.Context, owner *ownership.Checker, tbl *table.T
 	if len(unowned) > 0 {
 		clauses = append(clauses, fmt.Sprintf("listing a location lets the table's owner have any file in it deleted, including those of other tables; "+
 			"to permit that, add this line under \"tables:\" in the configuration file: - {match: %q, expire: {locations: %q}}",
-			tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(catalog.Locations(ctx), unowned)...), ", ")))
+			tablename.Of(tbl), strings.Join(tablepath.Outermost(slices.Concat(files.Locations(), unowned)...), ", ")))
 	}
 	return strings.Join(clauses, "; ")
 }

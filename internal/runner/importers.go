@@ -23,10 +23,9 @@ func (r *Runner) recordImporters(ctx context.Context, s Selection) {
 		if _, isDisabled := r.tableDisabled(ident, nil); isDisabled || len(found) == 0 {
 			continue
 		}
-		ctx := r.TableContext(ctx, ident)
-		tbl, err := r.Catalog.LoadTable(ctx, ident)
+		t, err := r.Load(ctx, ident)
 		if err == nil {
-			err = gc.RecordImporters(ctx, owner, tbl, found)
+			err = gc.RecordImporters(r.TableContext(ctx), owner, t.Table, found)
 		}
 		if err != nil {
 			r.Log.Debug().Err(err).Str("table", tablename.String(ident)).Msg("cannot record the importing tables")

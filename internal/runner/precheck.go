@@ -71,7 +71,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 		if _, disabled := r.tableDisabled(run.ident, nil); disabled || ctx.Err() != nil || outOfTime() {
 			return
 		}
-		ctx := r.TableContext(ctx, run.ident)
+		ctx := r.TableContext(ctx)
 		tgt, err := r.LoadWithin(ctx, run.ident, s.Memory)
 		if err != nil {
 			return

@@ -40,7 +40,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		errs = append(errs, err)
 	}
 
-	ctx = r.TableContext(ctx, ident)
+	ctx = r.TableContext(ctx)
 	var tgt, stepTarget Target
 	tableHint := hint{tracksAttempts: len(j.selection.Chosen) > 1}
 	for i, op := range j.Steps {

@@ -11,7 +11,6 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/rs/zerolog"
 
-	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/property"
@@ -19,6 +18,7 @@ import (
 	"compactor/internal/report/progress"
 	"compactor/internal/result"
 	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 )
 
@@ -87,6 +87,7 @@ func (r *Runner) load(ctx context.Context, ident table.Identifier, location stri
 	if err != nil {
 		return t, err
 	}
+	t.Table = tableio.WithLocations(t.Table, r.Locations(ident))
 	r.Index.Add(t.Table)
 	t.Policy = r.Config.PolicyFor(policyName(ident), t.Table.Properties())
 	return t, nil
@@ -98,15 +99,16 @@ func TargetOf(cfg *config.Config, tbl *table.Table) Target {
 	return Target{Table: tbl, Name: tablename.Of(tbl), Policy: cfg.PolicyFor(policyName(tbl.Identifier()), tbl.Properties()), Runner: &Runner{Config: cfg}}
 }
 
-// TableContext returns the context for all work on a table. The context carries two settings for the store:
-//
-//   - The configured expire.locations, which extend the locations in which the table's files may be deleted. No table
-//     property can set them.
-//   - A limit on the size of metadata that is read into memory. It is higher than the limit of Load, so that the
-//     metadata can grow during a step.
-func (r *Runner) TableContext(ctx context.Context, ident table.Identifier) context.Context {
-	ctx = store.WithReadLimit(ctx, r.Budget.TableMemory()/4)
-	return catalog.WithLocations(ctx, r.Config.PolicyFor(policyName(ident), nil).Expire.LocationList())
+// TableContext returns the context for all work on a table. It carries a limit on the size of metadata that is read into
+// memory. That limit is higher than the limit of Load, so that the metadata can grow during a step.
+func (r *Runner) TableContext(ctx context.Context) context.Context {
+	return store.WithReadLimit(ctx, r.Budget.TableMemory()/4)
+}
+
+// Locations returns the configured expire.locations of a table, which extend the directories in which its files may be
+// deleted. No table property can set them. The table of a Target already has them.
+func (r *Runner) Locations(ident table.Identifier) []string {
+	return r.Config.PolicyFor(policyName(ident), nil).Expire.LocationList()
 }
 
 // policyName returns a table's name in the form that globs and policies are matched against: namespace.table, without

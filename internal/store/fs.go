@@ -25,6 +25,7 @@ type FS struct {
 
 	denyLocal bool     // see WithoutLocalFiles
 	scope     []string // see WithScope; nil permits everything
+	locations []string // the part of scope that WithLocations has added
 	model     Model    // see ForTable
 }
 

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -21,8 +22,22 @@ var ErrOutOfScope = errors.New("it is outside the table's directory and expire.l
 func (f *FS) WithScope(dirs ...string) *FS {
 	view := *f
 	view.scope = append([]string{}, dirs...)
+	view.locations = nil
 	return &view
 }
+
+// WithLocations returns a view of f whose scope also has dirs. They must come from the operator, and never from a table.
+func (f *FS) WithLocations(dirs ...string) *FS {
+	view := *f
+	view.locations = slices.Concat(f.locations, dirs)
+	if f.scope != nil && len(dirs) > 0 {
+		view.scope = slices.Concat(f.scope, dirs)
+	}
+	return &view
+}
+
+// Locations returns the directories that WithLocations has added. The caller must not modify them.
+func (f *FS) Locations() []string { return f.locations }
 
 // WithoutScope returns a view of f for deleting files that this process has named and written.
 func (f *FS) WithoutScope() *FS {

@@ -18,6 +18,7 @@ import (
 	"compactor/internal/report"
 	"compactor/internal/runner"
 	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 	"compactor/internal/tablename"
 	"compactor/internal/version"
 )
@@ -180,9 +181,15 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
-	ctx = r.TableContext(ctx, ident)
+	ctx = r.TableContext(ctx)
 	o.Progress = task.SetFiles
-	o.Reload = func(ctx context.Context) (*table.Table, error) { return r.Catalog.LoadTable(ctx, ident) }
+	o.Reload = func(ctx context.Context) (*table.Table, error) {
+		tbl, err := r.Catalog.LoadTable(ctx, ident)
+		if err != nil {
+			return nil, err
+		}
+		return tableio.WithLocations(tbl, r.Locations(ident)), nil
+	}
 	memory := o.Memory
 	if isAlone {
 		memory = r.Budget.Memory

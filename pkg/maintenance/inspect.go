@@ -214,7 +214,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 	task := i.runner.Progress.StartPhase(tgt.Name, "inspecting")
 	defer task.Done()
 
-	ctx = tgt.Runner.TableContext(ctx, tgt.Table.Identifier())
+	ctx = tgt.Runner.TableContext(ctx)
 	view, err := tgt.OnBranch(tgt.Policy.Branch)
 	// If the table's own setting selects a branch that does not exist, describe main, which then goes uncompacted.
 	if runner.LacksBranch(err) && tgt.MainNeglected() != "" {

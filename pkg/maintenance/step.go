@@ -59,6 +59,7 @@ func commitConfig(t runner.Target) commit.Config {
 		RunID:        r.RunID,
 		Log:          t.Log,
 		Memory:       t.Memory,
+		Locations:    r.Locations(t.Table.Identifier()),
 		Commands:     r.Commands,
 		SummaryKeys:  summaryKeys(t.Policy),
 		StaleWriters: r.Claimer != nil && r.Claimer.Mode() == claim.ModeColdFront,

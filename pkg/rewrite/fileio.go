@@ -34,7 +34,7 @@ type sourceKey struct{ key, source string }
 
 var _ tableio.Adapted = callerIO{}
 
-// newCallerIO adapts files, the FileIO of tbl. The view's scope includes the locations of ctx.
+// newCallerIO adapts files, the FileIO of tbl. The view's scope includes o.Locations.
 func newCallerIO(ctx context.Context, tbl *table.Table, files iceio.IO, o Options) callerIO {
 	base, isLocal := files.(iceio.LocalFS)
 	if isLocal {
@@ -43,7 +43,7 @@ func newCallerIO(ctx context.Context, tbl *table.Table, files iceio.IO, o Option
 	view := store.NewFS(ctx, readOnlyBackend{files}, store.NewKnownObjects())
 	return callerIO{
 		IO: files, checksKey: !isLocal && !o.AllowOtherEncryption,
-		view: view.WithScope(append(catalog.Locations(ctx), catalog.AnchoredLocation(tbl)...)...),
+		view: view.WithScope(catalog.AnchoredLocation(tbl)...).WithLocations(o.Locations...),
 	}
 }
 

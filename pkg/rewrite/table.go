@@ -13,6 +13,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store"
+	"compactor/internal/store/tableio"
 )
 
 // callerCatalog is the commit.Catalog for the caller's table. An iceberg-go table does not reveal its catalog, so
@@ -28,7 +29,6 @@ type callerCatalog struct {
 func (c *callerCatalog) adopt(ctx context.Context, tbl *table.Table) (*table.Table, error) {
 	c.latest = tbl
 	open := func(ctx context.Context) (iceio.IO, error) {
-		ctx = catalog.WithLocations(ctx, c.options.Locations)
 		files, err := tbl.FS(ctx)
 		if _, isOwn := files.(*store.FS); isOwn || err != nil {
 			return files, err //nolint:wrapcheck // A transparent decorator.
@@ -40,7 +40,7 @@ func (c *callerCatalog) adopt(ctx context.Context, tbl *table.Table) (*table.Tab
 	if err != nil {
 		return nil, err
 	}
-	return table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), open, nil), nil
+	return tableio.WithLocations(table.New(tbl.Identifier(), meta, tbl.MetadataLocation(), open, nil), c.options.Locations), nil
 }
 
 // LoadTable returns the current version of the caller's table. A table without a catalog is its own current version.

@@ -18,7 +18,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
@@ -106,7 +105,7 @@ type expiration struct {
 // have been loaded without the claim, because the plan that is committed is made from a fresh load. The result
 // describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
-	ctx = catalog.WithLocations(ctx, o.Locations)
+	cfg, tbl = cfg.WithLocations(tbl, o.Locations)
 	tbl = branchview.Main(tbl)
 	committer := commit.Begin(cfg, result.StepExpire, tbl)
 	details := &result.Expire{}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/branchview"
@@ -23,7 +22,7 @@ import (
 // tbl may have been loaded without the claim, because the orphans are checked again under the claim before they are
 // deleted. The result describes the step also after an error.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOptions) (result.Step, error) {
-	ctx = catalog.WithLocations(ctx, o.Locations)
+	cfg, tbl = cfg.WithLocations(tbl, o.Locations)
 	head := tbl.CurrentSnapshot()
 	tbl = branchview.Main(tbl)
 	committer := commit.Begin(cfg, result.StepOrphans, tbl)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/outcome"
@@ -64,7 +63,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 func newRestoration(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (*restoration, error) {
 	committer := commit.Begin(cfg, result.StepRestore, branchview.Main(tbl))
 	committer.Result.Restore = &result.Restore{Runs: []result.TrashRun{}}
-	files, err := tableio.Open(catalog.WithLocations(ctx, o.Locations), tbl)
+	files, err := tableio.Open(ctx, tableio.WithLocations(tbl, o.Locations))
 	return &restoration{
 		committer: committer, files: files, trash: trash.New(files, tbl), opts: o, rep: committer.Result.Restore,
 		runs: map[string]result.TrashRun{}, expirations: expirations{},

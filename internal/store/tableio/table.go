@@ -38,6 +38,21 @@ type Adapted interface {
 	DerivedFrom(sources ...string) Adapted
 }
 
+// WithLocations returns tbl with storage that may also delete and restore files in dirs; see [store.FS.WithLocations].
+// Unless dirs is empty, the result has no catalog.
+func WithLocations(tbl *table.Table, dirs []string) *table.Table {
+	if len(dirs) == 0 {
+		return tbl
+	}
+	return table.New(tbl.Identifier(), tbl.Metadata(), tbl.MetadataLocation(), func(ctx context.Context) (iceio.IO, error) {
+		storage, err := tbl.FS(ctx)
+		if files, ok := storage.(*store.FS); ok {
+			return files.WithLocations(dirs...), nil
+		}
+		return storage, err //nolint:wrapcheck // A transparent decorator.
+	}, nil)
+}
+
 // Open returns the object store of tbl, bound to ctx. Nothing that is written to it is recorded. It fails unless the
 // table was loaded by this module's catalog client, or has an Adapted FileIO. The result is then read-only.
 func Open(ctx context.Context, tbl *table.Table) (*store.FS, error) {

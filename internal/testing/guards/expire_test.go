@@ -12,7 +12,7 @@ var expireGuards = []guard{
 	{
 		name:        "nothing is deleted or restored outside the table's scope",
 		file:        "internal/catalog/fileio.go",
-		snippet:     "files.WithScope(append(Locations(ctx), f.ownDirs...)...)",
+		snippet:     "files.WithScope(f.ownDirs...)",
 		replacement: "files",
 		test:        "TestHostileTable_ChangesNothingOutsideItsDirectory",
 		pkg:         "cmd/compactor",

@@ -20,7 +20,7 @@ var libraryGuards = []guard{
 		name:        "package rewrite keeps no object that lacks the key of its input",
 		file:        "pkg/rewrite/fileio.go",
 		snippet:     "err != nil || got == want.key {",
-		replacement: "err != nil || got == want || true {",
+		replacement: "err != nil || got == want.key || true {",
 		test:        "TestRewrite_RequiresKeyOfInputs",
 	},
 	{
