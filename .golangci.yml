@@ -223,6 +223,12 @@ linters:
             compactor/internal/store/tableio, compactor/internal/store/tablepath, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/limits]
           deny: *module
+        writer:
+          # It decides from metadata. Its callers read the files that it asks for.
+          files: ["**/internal/iceberg/writer/**", "!$test"]
+          list-mode: lax
+          allow: [compactor/internal/avrofile, compactor/internal/iceberg/branchview, compactor/internal/iceberg/history]
+          deny: *module
         tableio:
           files: ["**/internal/store/tableio/**", "!$test"]
           list-mode: lax

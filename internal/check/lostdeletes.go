@@ -19,6 +19,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/store"
@@ -208,8 +209,7 @@ func (s *lostDeleteSearch) selectSnapshots() {
 
 // mayLoseDeletes reports whether a snapshot can add deletes, and its engine is not known to validate them.
 func mayLoseDeletes(s *table.Snapshot) bool {
-	engine, _, _ := strings.Cut(describeEngine(s), " ")
-	return history.MayDeleteRows(s) && !slices.Contains([]string{"spark", "flink", "trino", "compactor"}, engine)
+	return history.MayDeleteRows(s) && !writer.Of(s).ValidatesDeletes
 }
 
 // readEntries fills in deletes.

@@ -160,7 +160,7 @@ type Snapshot struct {
 	At     *time.Time `json:"committed_at,omitempty"`
 	Engine string     `json:"engine,omitempty"`
 
-	mayBeReplay bool // see bookmark.MayBeReplay
+	mayBeReplay bool // see writer.Traits.MayReplay
 }
 
 // Ref is the result for the head of a branch or tag.

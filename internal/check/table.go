@@ -2,17 +2,16 @@ package check
 
 import (
 	"math"
-	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 	"github.com/zeebo/xxh3"
 
-	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
+	"compactor/internal/iceberg/writer"
 )
 
 // tableInfo holds the metadata of the version that is checked, and describes its files for findings. It is
@@ -51,24 +50,8 @@ func (t *tableInfo) describeSnapshot(id int64) *Snapshot {
 	if s == nil {
 		return &Snapshot{ID: id}
 	}
-	return &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC()), Engine: describeEngine(s), mayBeReplay: bookmark.MayBeReplay(s)}
-}
-
-// describeEngine returns the name of the engine that wrote a snapshot, with its version if that is known, or "".
-func describeEngine(s *table.Snapshot) string {
-	switch summary := history.Summary(s).Properties; {
-	case summary["engine-name"] != "":
-		return strings.TrimSpace(summary["engine-name"] + " " + summary["engine-version"])
-	case summary["flink.job-id"] != "":
-		return "flink"
-	case summary["spark.app.id"] != "":
-		return "spark"
-	case summary["trino_query_id"] != "":
-		return "trino"
-	case summary["kafka.connect.commit-id"] != "":
-		return "kafka-connect"
-	}
-	return ""
+	w := writer.Of(s)
+	return &Snapshot{ID: id, At: new(time.UnixMilli(s.TimestampMs).UTC()), Engine: w.String(), mayBeReplay: w.MayReplay}
 }
 
 // isRewrite reports whether a snapshot keeps the rows of its parent, which is retained.

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/backoff"
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store/tableio"
@@ -87,12 +88,13 @@ func (r *Round) Summary(tbl *table.Table) iceberg.Properties {
 	cfg := r.committer.cfg
 	summary := bookmark.Inherited(tbl, cfg.SummaryKeys)
 	if r.callerSummary != nil {
-		return bookmark.WithCopies(r.callerSummary, summary)
+		return writer.WithCopies(r.callerSummary, summary)
 	}
 	summary[history.KeyRunID] = cfg.RunID
 	summary[history.KeyRound] = r.label()
-	summary["engine-name"] = "compactor"
-	summary["engine-version"] = cfg.Version
+	summary[writer.EngineNameKey] = writer.Compactor
+	summary[writer.EngineVersionKey] = cfg.Version
+	writer.PassOnMark(summary, tbl)
 	return summary
 }
 

@@ -11,6 +11,7 @@ import (
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/writer"
 )
 
 // unpublishedSnapshot returns the reason to wait for a snapshot that was staged with spark.wap.id, and that a
@@ -58,7 +59,7 @@ func unpublishedSnapshot(meta table.Metadata, keys bookmark.Keys) string {
 // firstBookmarkKey returns the alphabetically first key of a summary that may be a writer's bookmark, or "".
 func firstBookmarkKey(summary table.Summary, keys bookmark.Keys) string {
 	for _, key := range slices.Sorted(maps.Keys(summary.Properties)) {
-		if keys.Repeats(key, table.MainBranch) || bookmark.IsStreamingSinkKey(key) {
+		if keys.Repeats(key, table.MainBranch) || writer.RoleOf(key).IsSinkKey() {
 			return key
 		}
 	}

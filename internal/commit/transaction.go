@@ -11,6 +11,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/gc"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -321,7 +322,7 @@ func (t *transaction) recordConcurrentCommits(before, current *table.Table) {
 		}
 
 		summary := history.Summary(&snap)
-		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID, Operation: string(summary.Operation), Engine: history.Engine(summary.Properties)}
+		commit := result.ConcurrentCommit{SnapshotID: snap.SnapshotID, Operation: string(summary.Operation), Engine: writer.Of(&snap).Name}
 		c.Result.ConcurrentCommits = append(c.Result.ConcurrentCommits, commit)
 		c.Log.Warn().Str("snapshot", history.Describe(&snap)).Msg("another writer has committed without the claim")
 	}

@@ -27,6 +27,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/planner"
 	"compactor/internal/textfmt"
@@ -106,7 +107,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
 	partitioning := planner.Partitioning{Partitions: h.Partitions.Count, Files: h.Data.Files, Bytes: h.Data.Bytes, OlderSpecFiles: h.Data.OlderSpecFiles}
-	notes := []string{partitioning.Advice(o.TargetFileSize), history.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
+	notes := []string{partitioning.Advice(o.TargetFileSize), writer.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/iceberg/bookmark"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 )
@@ -61,8 +61,8 @@ func TestStage_RepeatsBookmarks(t *testing.T) {
 	require.Subset(t, summary, iceberg.Properties{"clickhouse.refresh-cursor": "7", "watermark": "8", "batch": "10"})
 	require.NotContains(t, summary, "flink.job-id")
 	require.NotContains(t, summary, "label")
-	require.True(t, bookmark.CopiesOf(meta.CurrentSnapshot())("watermark"))
-	require.False(t, bookmark.CopiesOf(meta.CurrentSnapshot())("batch"))
+	require.True(t, writer.CopiesOf(meta.CurrentSnapshot())("watermark"))
+	require.False(t, writer.CopiesOf(meta.CurrentSnapshot())("batch"))
 }
 
 func TestCheck_EmptyPlan(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/avrofile"
 	"compactor/internal/catalog/ownership"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
@@ -104,6 +105,26 @@ func createAsPgLake(f *steptest.Fixture) {
 	indentListSchemas(f)
 }
 
+// createWithLatestWrite creates a table of three snapshots, and gives the last an operation and a summary key.
+func createWithLatestWrite(f *steptest.Fixture, op table.Operation, key string) {
+	f.CreateWithSnapshots(3)
+	f.EditMetadata(func(meta map[string]any) {
+		snapshots, _ := meta["snapshots"].([]any)
+		latest, _ := snapshots[len(snapshots)-1].(map[string]any)
+		summary, _ := latest["summary"].(map[string]any)
+		summary["operation"] = op
+		summary[key] = "7"
+	})
+}
+
+func createAsPaimon(f *steptest.Fixture) {
+	createWithLatestWrite(f, table.OpAppend, "paimon-commit-identity")
+}
+
+func createAsRisingWaveIndex(f *steptest.Fixture) {
+	createWithLatestWrite(f, table.OpOverwrite, "risingwave.commit.epoch")
+}
+
 func TestOwnership_OtherWriters(t *testing.T) {
 	t.Parallel()
 	for writer, create := range map[string]func(*steptest.Fixture){
@@ -111,8 +132,10 @@ func TestOwnership_OtherWriters(t *testing.T) {
 			f.CreateWithSnapshots(3)
 			addStatistics(f, "aiven-tiered-storage-offset-index", "aiven-tiered-storage-file-list")
 		},
-		"Bufstream": func(f *steptest.Fixture) { createWithKafkaColumns(f, kafkaPartitionID, kafkaOffsetID) },
-		"pg_lake":   createAsPgLake,
+		"Bufstream":         func(f *steptest.Fixture) { createWithKafkaColumns(f, kafkaPartitionID, kafkaOffsetID) },
+		"pg_lake":           createAsPgLake,
+		"Paimon":            createAsPaimon,
+		"RisingWave, which": createAsRisingWaveIndex,
 		"RisingWave": func(f *steptest.Fixture) {
 			f.CreateWithSnapshots(3)
 			setRisingWaveWriter(f, "pk-index")
@@ -158,8 +181,11 @@ func TestOwnership_SimilarTablesAreMaintained(t *testing.T) {
 	for name, change := range map[string]func(*steptest.Fixture){
 		"other statistics":          func(f *steptest.Fixture) { addStatistics(f, "apache-datasketches-theta-v1") },
 		"another RisingWave writer": func(f *steptest.Fixture) { setRisingWaveWriter(f, "external") },
-		"a bare summary":            stripSummaries,
-		"an indented schema":        indentListSchemas,
+		"a RisingWave sink that appends": func(f *steptest.Fixture) {
+			tabletest.AppendWithSummary(f.T, f.Load(), table.MainBranch, tabletest.SequentialRows(100, 1), iceberg.Properties{"risingwave.commit.epoch": "7"})
+		},
+		"a bare summary":     stripSummaries,
+		"an indented schema": indentListSchemas,
 		"a table that has left pg_lake": func(f *steptest.Fixture) {
 			indentListSchemas(f)
 			stripSummaries(f)
@@ -198,6 +224,20 @@ func TestOwnership_CompactionDoesNotHidePgLake(t *testing.T) {
 
 	delete(f.Settings, "defaults.allow_externally_managed")
 	requireDeletesRejected(f, f, "pg_lake")
+}
+
+func TestOwnership_MarkOutlastsOurExpiration(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	createAsPaimon(f)
+	f.Settings["defaults.allow_externally_managed"] = "true"
+	f.RewriteAll()
+	f.CommitUpdates(table.NewRemoveSnapshotsUpdate(history.IDs(f.Load().Metadata().Snapshots()[:3]), false))
+
+	delete(f.Settings, "defaults.allow_externally_managed")
+	require.ErrorContains(t, ownership.CheckManager(t.Context(), f.Load(), false), "written by Paimon")
+
+	tabletest.AppendFiles(t, f.Load(), 1, 2)
+	requireMaintained(f)
 }
 
 func TestCheckManager_UnusableManifestList(t *testing.T) {

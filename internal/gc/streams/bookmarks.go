@@ -11,6 +11,7 @@ import (
 
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/result"
 )
 
@@ -110,9 +111,9 @@ func (f foundBookmark) entries() iceberg.Properties {
 	keys := []string{f.key}
 	switch f.engine {
 	case result.StreamFlink:
-		keys = append(keys, flinkJobKey, flinkOperatorKey)
+		keys = append(keys, writer.FlinkJobKey, writer.FlinkOperatorKey)
 	case result.StreamSpark:
-		keys = append(keys, sparkQueryKey)
+		keys = append(keys, writer.SparkQueryKey)
 	}
 
 	entries := maps.Clone(f.holder.Summary.Properties)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 )
@@ -19,7 +19,7 @@ import (
 // position. The task replays the snapshots of a staging branch, one by one, onto a target branch. Its only state is
 // this key in its commits to the target, which holds the ID of the last snapshot that it replayed. It silently skips
 // snapshots that have expired.
-const converterKey = bookmark.FlinkConverterKey
+const converterKey = writer.FlinkConverterKey
 
 // addConverterSources protects the snapshots that Flink's ConvertEqualityDeletes task has yet to replay. It adds the
 // task as a writer to each branch that it reads, as if the last snapshot that it replayed were its last commit there.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"compactor/internal/iceberg/bookmark"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/result"
 )
 
@@ -24,17 +24,8 @@ const disableAdvice = "the snapshots can expire after the table's next write or 
 // that is taken for a bookmark only delays expiration, whereas a bookmark that is taken for harmless can cause
 // duplicate rows.
 func isHarmlessKey(key string, declared []string) bool {
-	if slices.Contains(declared, key) && !bookmark.IsStreamingSinkKey(key) {
-		return true
-	}
-
-	switch key {
-	case // These accompany the bookmarks of streaming sinks.
-		flinkJobKey, flinkOperatorKey, sparkQueryKey,
-		"kafka.connect.commit-id", "kafka.connect.task-id", "kafka.connect.valid-through-ts", "kafka.connect.vtts":
-		return true
-	}
-	return bookmark.IsDescriptive(key)
+	role := writer.RoleOf(key)
+	return role == writer.Label || role == writer.SinkLabel || (slices.Contains(declared, key) && !role.IsSinkKey())
 }
 
 // ReleaseAdvice returns advice on how to let the snapshots expire that are retained for writers. For an unknown writer,
@@ -50,7 +41,7 @@ func ReleaseAdvice(writers []result.RetainedStream, alwaysOverride bool) string 
 	hasEngine := false
 	for _, w := range writers {
 		names := strings.Split(w.Writer, keySeparator)
-		if w.Engine != result.StreamUnknown || slices.ContainsFunc(names, bookmark.IsStreamingSinkKey) {
+		if w.Engine != result.StreamUnknown || slices.ContainsFunc(names, func(key string) bool { return writer.RoleOf(key).IsSinkKey() }) {
 			hasEngine = true
 			continue
 		}

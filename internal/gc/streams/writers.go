@@ -18,8 +18,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/planner"
 	"compactor/internal/result"
 )
@@ -30,16 +30,6 @@ const DefaultMaxAge = planner.DefaultStreamMaxAge
 
 // OverrideAdvice tells the operator how to stop keeping snapshots and files for a stopped streaming writer.
 const OverrideAdvice = "to override, lower expire.stream_max_age (--stream-max-age; 0s disables the protection)"
-
-// Snapshot summary keys in which Iceberg's streaming sinks record their progress.
-const (
-	flinkJobKey        = "flink.job-id"
-	flinkOperatorKey   = "flink.operator-id"
-	flinkCheckpointKey = "flink.max-committed-checkpoint-id"
-	connectOffsetsKey  = "kafka.connect.offsets." // Followed by the control topic and the consumer group.
-	sparkQueryKey      = "spark.sql.streaming.queryId"
-	sparkEpochKey      = "spark.sql.streaming.epochId"
-)
 
 // Checkpoint IDs that Flink batch jobs commit.
 const (
@@ -134,12 +124,12 @@ func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]boo
 	var ids []streamID
 	var unknown []string
 	summary := s.Summary.Properties
-	isCopy := bookmark.CopiesOf(s)
+	isCopy := writer.CopiesOf(s)
 	for key := range summary {
 		switch job, isJob := jobOf(summary, key); {
 		case isCopy(key):
 			// A writer that searches the history keeps its own snapshot, because the copy can expire sooner.
-			seenKeys[key] = seenKeys[key] || bookmark.IsReadFromNewest(key)
+			seenKeys[key] = seenKeys[key] || writer.RoleOf(key).IsReadFromNewest()
 		case isJob:
 			ids = append(ids, job)
 		case key == converterKey:
@@ -162,12 +152,12 @@ func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]boo
 // false for any other key.
 func jobOf(summary map[string]string, key string) (_ streamID, isJob bool) {
 	switch {
-	case key == flinkCheckpointKey:
-		return streamID{engine: result.StreamFlink, name: summary[flinkJobKey], operator: summary[flinkOperatorKey]}, true
-	case key == sparkEpochKey:
-		return streamID{engine: result.StreamSpark, name: summary[sparkQueryKey]}, true
-	case strings.HasPrefix(key, connectOffsetsKey):
-		return streamID{engine: result.StreamConnect, name: strings.TrimPrefix(key, connectOffsetsKey)}, true
+	case key == writer.FlinkCheckpointKey:
+		return streamID{engine: result.StreamFlink, name: summary[writer.FlinkJobKey], operator: summary[writer.FlinkOperatorKey]}, true
+	case key == writer.SparkEpochKey:
+		return streamID{engine: result.StreamSpark, name: summary[writer.SparkQueryKey]}, true
+	case strings.HasPrefix(key, writer.ConnectOffsetsKey):
+		return streamID{engine: result.StreamConnect, name: strings.TrimPrefix(key, writer.ConnectOffsetsKey)}, true
 	}
 	return streamID{}, false
 }
@@ -177,7 +167,7 @@ func (w *streamWriter) checkpoint() int64 { return flinkCheckpoint(w.last) }
 
 // flinkCheckpoint returns the ID of the Flink checkpoint in the summary of s, or -1 if it has no valid ID.
 func flinkCheckpoint(s *table.Snapshot) int64 {
-	id, err := strconv.ParseInt(s.Summary.Properties[flinkCheckpointKey], 10, 64)
+	id, err := strconv.ParseInt(s.Summary.Properties[writer.FlinkCheckpointKey], 10, 64)
 	if err != nil {
 		return -1
 	}

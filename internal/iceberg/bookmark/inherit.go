@@ -3,13 +3,13 @@ package bookmark
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/textfmt"
 )
 
@@ -37,34 +37,23 @@ func (k Keys) IsNamed(key string) bool {
 }
 
 // Repeats reports whether compactor's snapshots on a branch repeat a summary key of their parent. They do if the key may
-// be a bookmark, and a copy does no known harm.
+// be a bookmark, and a copy does no known harm. A key that its writer reads only from the newest snapshot is repeated
+// even if it is declared harmless.
 func (k Keys) Repeats(key, branch string) bool {
+	role := writer.RoleOf(key)
 	switch {
 	case k.IsNamed(key):
 		return true
 	case CheckRepeatable(key) != nil:
 		return false
-	case key == "commit-user" || strings.HasPrefix(key, "fluss-"):
-		// Fluss would take the snapshot for its own commit.
+	case role == writer.Signature:
+		// The key's writer would take the snapshot for its own commit.
 		return false
-	case strings.HasPrefix(key, "mz-") && branch != table.MainBranch:
-		// Materialize writes to main, but resumes from the newest snapshot of any branch. The bookmark of another branch
-		// may be old, and would move the sink backward.
+	case role == writer.AnyBranchBookmark && branch != table.MainBranch:
+		// The bookmark of another branch may be old, and would move the writer backward.
 		return false
 	}
-	return IsReadFromNewest(key) || !slices.Contains(k.Harmless, key)
-}
-
-// IsReadFromNewest reports whether key belongs to a writer that is known to read only the newest snapshot. Such a key is
-// repeated even if it is declared harmless.
-func IsReadFromNewest(key string) bool {
-	switch key {
-	case "clickhouse.refresh-cursor", // a materialized view with REFRESH ... APPEND INCREMENTAL
-		"automq.commit.id", // a table topic, after a crash
-		"mz-frontier", "mz-sink-id", "mz-sink-version":
-		return true
-	}
-	return false
+	return role.IsReadFromNewest() || !slices.Contains(k.Harmless, key)
 }
 
 // Inherited returns the entries that a new snapshot must repeat in its summary, on the branch that tbl presents. These
@@ -104,10 +93,10 @@ func Inherited(tbl *table.Table, keys Keys) iceberg.Properties {
 // A snapshot with the key of a streaming sink counts as that sink's commit, unless it is marked as a carrier. Orphan
 // removal would then assume that a stopped Kafka Connect sink has committed its pending files, and remove them.
 func CheckRepeatable(key string) error {
-	switch {
-	case IsStreamingSinkKey(key) || key == FlinkConverterKey:
+	switch role := writer.RoleOf(key); {
+	case role.IsSinkKey() || key == writer.FlinkConverterKey:
 		return fmt.Errorf("%q belongs to Flink, Kafka Connect or Spark, which find their own commits in the table's history; remove it from the list", key)
-	case IsDescriptive(key):
+	case role == writer.Label:
 		return fmt.Errorf("%q describes a single commit, and would be wrong in another snapshot; remove it from the list", key)
 	}
 	return nil

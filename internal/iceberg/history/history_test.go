@@ -108,19 +108,4 @@ func TestDescribe_NamesOperationAndWriter(t *testing.T) {
 
 	require.Equal(t, "snapshot 7 (operation append, engine-name trino)", Describe(s))
 	require.Equal(t, "no snapshot", Describe(nil))
-	require.Equal(t, "trino", Engine(s.Summary.Properties))
-	require.Equal(t, "flink", Engine(map[string]string{"flink.job-id": "j", "engine-name": "other"}))
-}
-
-func TestOtherOptimizer_NamesRecentCompactions(t *testing.T) {
-	replace := func(props iceberg.Properties) *table.Summary {
-		return &table.Summary{Operation: table.OpReplace, Properties: props}
-	}
-	theirs, ours := replace(iceberg.Properties{"deleted-data-files": "9", "engine-name": "spark"}), replace(iceberg.Properties{"deleted-data-files": "9", KeyRunID: "run"})
-	m, now := chain(theirs, ours, nil), time.UnixMilli(3)
-
-	require.Contains(t, OtherOptimizer(m, time.Time{}, now), "spark also compacted this table")
-	require.Empty(t, OtherOptimizer(m, time.UnixMilli(2), now), "before our compaction")
-	require.Empty(t, OtherOptimizer(m, time.Time{}, now.AddDate(0, 0, 8)), "long ago")
-	require.Empty(t, OtherOptimizer(chain(ours, replace(iceberg.Properties{"engine-name": "spark"})), time.Time{}, now), "only manifests were rewritten")
 }

@@ -1,8 +1,6 @@
 package history
 
 import (
-	"cmp"
-	"fmt"
 	"iter"
 	"strconv"
 	"strings"
@@ -87,14 +85,6 @@ func keepsRowsOf(child, parent *table.Summary) bool {
 	const records = "total-records"
 	sameCount := child.Properties[records] != "" && child.Properties[records] == parent.Properties[records]
 	return child.Operation == table.OpAppend || (PreservesRows(child) && sameCount)
-}
-
-// Engine returns the name of the engine that wrote a snapshot, according to its summary.
-func Engine(summary map[string]string) string {
-	if summary["flink.job-id"] != "" {
-		return "flink"
-	}
-	return cmp.Or(summary["engine-name"], summary["app-name"], summary["spark.app.id"], summary["app-id"])
 }
 
 // Count returns a count or a size in the summary of a snapshot, or 0 if it is absent or invalid.
@@ -184,25 +174,6 @@ func HasDiscardedCompaction(meta table.Metadata) bool {
 		}
 	}
 	return false
-}
-
-// optimizerPeriod is how recent another engine's compaction must be to suggest that it is scheduled.
-const optimizerPeriod = 7 * 24 * time.Hour
-
-// OtherOptimizer returns a note if another engine has compacted the table after the time since and in the week
-// before now. Otherwise it returns "".
-func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
-	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
-		at := time.UnixMilli(s.TimestampMs).UTC()
-		if !at.After(since) || now.Sub(at) > optimizerPeriod {
-			break
-		}
-		if Count(s, "deleted-data-files") > 0 && s.Summary.Operation == table.OpReplace && s.Summary.Properties[KeyRunID] == "" {
-			return fmt.Sprintf("%s also compacted this table at %s; two optimizers repeat each other's work and cause conflicts, so schedule only one",
-				cmp.Or(Engine(s.Summary.Properties), "another engine"), at.Format(time.RFC3339))
-		}
-	}
-	return ""
 }
 
 // MayDeleteRows reports whether a snapshot's operation allows it to delete rows.

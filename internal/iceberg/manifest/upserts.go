@@ -10,6 +10,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/parallel"
 )
 
@@ -47,8 +48,8 @@ func (r Reader) RecentUpserts(ctx context.Context, sinceMs int64, limit int) ([]
 			_ = json.Unmarshal([]byte(summary[summaryLastUpsert]), &recorded) // An invalid record is no evidence.
 		}
 
-		// A Flink job that writes to a table with a primary key may not have received an update yet.
-		mayUpdateLater := hasPrimaryKey && summary["flink.job-id"] != "" && summary.GetInt64("added-data-files", 0) > 0
+		// A streaming job that writes to a table with a primary key may not have received an update yet.
+		mayUpdateLater := hasPrimaryKey && summary.GetInt64("added-data-files", 0) > 0 && writer.Of(s).UpsertsByPrimaryKey
 		if addsEqualityDeletes(s) || mayUpdateLater {
 			commits = append(commits, s)
 		}
@@ -79,7 +80,7 @@ func (r Reader) describeUpserts(ctx context.Context, commits []*table.Snapshot) 
 	return upserts, parallel.ForEach(ctx, maxListsInMemory, commits, func(_ context.Context, i int, s *table.Snapshot) error {
 		u := &upserts[i]
 		u.TimestampMs = s.TimestampMs
-		u.Writer = history.Summary(s).Properties["flink.operator-id"]
+		u.Writer = history.Summary(s).Properties[writer.FlinkOperatorKey]
 		if onlySpec {
 			u.Specs = []int{r.meta.DefaultPartitionSpec()}
 			return nil

@@ -28,6 +28,7 @@ import (
 	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/planner/tableplan"
@@ -220,7 +221,7 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	case err != nil:
 		return false, err
 	case found:
-		if note := history.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), committer.Started()); note != "" {
+		if note := writer.OtherOptimizer(tbl.Metadata(), history.LastCompaction(tbl.Metadata()), committer.Started()); note != "" {
 			committer.Result.Notes = append(committer.Result.Notes, note)
 		}
 

@@ -16,6 +16,7 @@ import (
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/property"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/tabletest"
 )
@@ -88,7 +89,7 @@ func TestPlanExpiration_CarriesBookmarks(t *testing.T) {
 		"a named key that the head repeats": {timeline: timeline{summaries: list{watermark, ours(table.OpReplace, watermark)}}, expires: []int64{1}},
 		"a label":                           {timeline: timeline{summaries: list{label, nil}}, expires: []int64{1}},
 		"a copy retains no history":         {timeline: timeline{summaries: list{label, ours(table.OpReplace, label), nil}, days: []int{35, 8, 7}}, expires: []int64{1, 2}},
-		"a copy by pkg/rewrite":             {timeline: timeline{summaries: list{label, bookmark.WithCopies(by(table.OpReplace), label), nil}, days: []int{35, 8, 7}}, expires: []int64{1, 2}},
+		"a copy by pkg/rewrite":             {timeline: timeline{summaries: list{label, writer.WithCopies(by(table.OpReplace), label), nil}, days: []int{35, 8, 7}}, expires: []int64{1, 2}},
 		"a copy does not hide the original": {timeline: timeline{summaries: list{label, ours(table.OpReplace, label), nil}, days: []int{9, 8, 7}}},
 		"a copy serves ClickHouse":          {timeline: timeline{summaries: list{{"clickhouse.refresh-cursor": "7"}, ours(table.OpReplace, iceberg.Properties{"clickhouse.refresh-cursor": "7"})}, days: []int{9, 8}}, expires: []int64{1}},
 		"a key that the head has dropped":   {timeline: timeline{summaries: list{nil, label, compaction}}, expires: []int64{1}},

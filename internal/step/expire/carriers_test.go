@@ -20,6 +20,7 @@ import (
 	"compactor/internal/gc/streams"
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/testing/steptest"
@@ -245,7 +246,7 @@ func TestCarriers_HoldOnlyBookmarks(t *testing.T) {
 		require.Equal(t, table.OpReplace, carrier.Operation)
 		bookmarks := iceberg.Properties{}
 		for key, value := range carrier.Properties {
-			if !bookmark.IsDescriptive(key) {
+			if writer.RoleOf(key) != writer.Label {
 				bookmarks[key] = value
 			}
 		}

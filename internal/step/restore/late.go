@@ -10,9 +10,9 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
-	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/store/tablepath"
@@ -40,7 +40,7 @@ type LateOptions struct {
 // result has WasDeferred set instead of an error: most tables need nothing, and the other steps report a table that is
 // unreadable.
 func RunLate(ctx context.Context, cfg commit.Config, tbl *table.Table, o LateOptions) (result.Step, error) {
-	snapshots := slices.DeleteFunc(slices.Clone(o.Snapshots), func(s table.Snapshot) bool { return bookmark.MayBeReplay(&s) })
+	snapshots := slices.DeleteFunc(slices.Clone(o.Snapshots), func(s table.Snapshot) bool { return writer.Of(&s).MayReplay })
 	r, err := newRestoration(ctx, cfg, tbl, Options{AllRuns: true, DryRun: o.DryRun})
 	late := &lateOrphans{restoration: r}
 	if err == nil && len(snapshots) > 0 {

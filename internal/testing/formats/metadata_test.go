@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/bookmark"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/writer"
 	"compactor/internal/inspect"
 	"compactor/internal/step/statistics/stats"
 	"compactor/internal/testing/steptest"
@@ -96,7 +97,7 @@ func TestSummaries_GuardIsNoCommitOfItsOwn(t *testing.T) {
 
 func TestSummaries_RepeatedKeysAreCopies(t *testing.T) {
 	t.Parallel()
-	isCopy := bookmark.CopiesOf(createWithSummary(t, "0.7.0", "library").Load().CurrentSnapshot())
+	isCopy := writer.CopiesOf(createWithSummary(t, "0.7.0", "library").Load().CurrentSnapshot())
 	require.True(t, isCopy("watermark"))
 	require.False(t, isCopy("batch"))
 }

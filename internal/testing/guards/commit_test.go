@@ -33,7 +33,7 @@ var commitGuards = []guard{
 	{
 		name:        "a snapshot never repeats the keys of a streaming sink",
 		file:        "internal/iceberg/bookmark/inherit.go",
-		snippet:     "case IsStreamingSinkKey(key) || key == FlinkConverterKey:",
+		snippet:     "case role.IsSinkKey() || key == writer.FlinkConverterKey:",
 		replacement: "case false:",
 		test:        "TestBookmarks_ReservedKeysAreRejected",
 		pkg:         "internal/commit",

@@ -167,7 +167,7 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "a carrier does not count as a commit of its job",
-		file:        "internal/iceberg/bookmark/copies.go",
+		file:        "internal/iceberg/bookmark/carrier.go",
 		snippet:     "if !IsCarrier(s) {",
 		replacement: "if true {",
 		test:        "TestCarriers_KafkaConnectCommitsPendingFile",

@@ -87,8 +87,8 @@ var importGuards = []guard{
 	{
 		name:        "a run restores no file that Flink or Kafka Connect may have replayed",
 		file:        "internal/step/restore/late.go",
-		snippet:     "return bookmark.MayBeReplay(&s)",
-		replacement: "return false && bookmark.MayBeReplay(&s)",
+		snippet:     "return writer.Of(&s).MayReplay",
+		replacement: "return false && writer.Of(&s).MayReplay",
 		test:        "TestRunLate_RestoresNoReplay",
 	},
 	{
