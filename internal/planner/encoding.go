@@ -25,8 +25,8 @@ type groupRecord struct {
 	// KeepsSpec means that the outputs stay in the previous partition spec of the inputs. Settles means that the group
 	// is the final merge of a quiet partition.
 	KeepsSpec, Settles bool `json:",omitempty"`
-	// ObservedColumn is the field ID of the column of the observed order that the group follows, or 0 if there is none.
-	ObservedColumn int `json:",omitempty"`
+	// ObservedColumn is the field ID of the column of the observed order that the group follows, or nil if there is none.
+	ObservedColumn *int `json:",omitempty"`
 	// Equality holds lists of equality delete files, by index and oldest first. The equality deletes of each data file
 	// are a suffix of one list. Repeating them for every file would take quadratic space, and snapshot.DeleteSet
 	// relies on the shared lists.
@@ -199,8 +199,8 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 		return Group{}, errors.New("the group has no files")
 	}
 
-	if header.ObservedColumn != 0 {
-		sorting = sortorder.ByColumn(tbl.Schema(), header.ObservedColumn)
+	if header.ObservedColumn != nil {
+		sorting = sortorder.ByColumn(tbl.Schema(), *header.ObservedColumn)
 	}
 
 	d := groupDecoder{tbl: tbl, next: next, marks: make(map[string]mark)}
@@ -240,7 +240,7 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	spec := tbl.Spec()
 	g := Group{
 		ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting,
-		keepsSpec: header.KeepsSpec, settles: header.Settles, isObserved: header.ObservedColumn != 0, options: &o, marks: d.marks,
+		keepsSpec: header.KeepsSpec, settles: header.Settles, isObserved: header.ObservedColumn != nil, options: &o, marks: d.marks,
 	}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {

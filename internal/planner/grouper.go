@@ -140,7 +140,7 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 		selected := p.files.isCandidate(e, m)
 		keepsSpec := p.Snapshot.UpsertsUse(e.Spec()) || g.coarseSpecs[e.Spec()]
 		oldSpec := e.Spec() != p.specID && !keepsSpec
-		hasOrder := len(p.Request.Sorting.Keys) > 0 || (isOutput(e) && p.Request.Observed[e.Scope()] != 0)
+		hasOrder := len(p.Request.Sorting.Keys) > 0 || (isOutput(e) && p.Request.Observed[e.Scope()] != nil)
 		overlaps := !selected && g.options.MaxOverlap > 0 && hasOrder && !oldSpec
 		if (!selected && !overlaps) || !p.Snapshot.Matches(e) {
 			continue
@@ -195,7 +195,9 @@ func (g *grouper) collectCandidates(skipped *Skips) ([]*Group, error) {
 			separate = g.overlaps.addTo(group, others[group])
 		} else if len(group.Files) > 0 && !group.oldSpec {
 			scope := group.Files[0].Entry.Scope()
-			group.Sorting = sortorder.ByColumn(schema, p.Request.Observed[scope])
+			if id := p.Request.Observed[scope]; id != nil {
+				group.Sorting = sortorder.ByColumn(schema, *id)
+			}
 			if len(group.Sorting.Keys) > 0 {
 				separate = g.followObservedOrder(group, partitions()[scope], others[group])
 			}

@@ -51,8 +51,9 @@ func (p *Plan) HasUpdates(data []*snapshot.Entry) bool {
 // Unobserved) and showed no order, a note suggests declaring one. Partitions without a group get no note.
 func (p *Plan) OrderNotes() (notes []string) {
 	for _, g := range p.Groups {
-		id, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
-		if column, found := p.files.schema.FindColumnName(id); found && g.isObserved {
+		_, wasObserved := p.Request.Observed[g.Files[0].Entry.Scope()]
+		if id := g.observedColumn(); id != nil {
+			column, _ := p.files.schema.FindColumnName(*id)
 			notes = append(notes, "files keep the order that they had, by "+column)
 		} else if wasObserved {
 			notes = append(notes, "files show no order to keep; if queries filter on a column, make it the table's sort order")
@@ -161,10 +162,10 @@ func (g *grouper) followObservedOrder(group *Group, data []*snapshot.Entry, outp
 }
 
 // observedColumn returns the field ID of the column by which g's rows are sorted to keep an observed order. It returns
-// 0 if the rows are not sorted, or are sorted in a declared order.
-func (g Group) observedColumn() int {
+// nil if the rows are not sorted, or are sorted in a declared order.
+func (g Group) observedColumn() *int {
 	if !g.isObserved || len(g.Sorting.Keys) == 0 {
-		return 0
+		return nil
 	}
-	return g.Sorting.Keys[0].FieldID
+	return new(g.Sorting.Keys[0].FieldID)
 }

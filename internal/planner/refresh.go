@@ -31,8 +31,8 @@ func Refresh(tbl *table.Table, r Request, s *snapshot.Snapshot, p *Plan) (*Plan,
 		// Skip the group if its outputs would get an outdated order or spec. Rows must also not leave a spec that an
 		// upsert job now uses, because the job's equality deletes would miss them.
 		lostColumn := false
-		if id := g.observedColumn(); id != 0 {
-			g.Sorting = sortorder.ByColumn(next.files.schema, id) // Its type may have been promoted.
+		if id := g.observedColumn(); id != nil {
+			g.Sorting = sortorder.ByColumn(next.files.schema, *id) // Its type may have been promoted.
 			lostColumn = len(g.Sorting.Keys) == 0
 		}
 		if lostColumn || !r.Sorting.Same(p.Request.Sorting) {

@@ -22,10 +22,10 @@ type Request struct {
 	Given, Options Options
 	// Sorting is the order of the outputs.
 	Sorting sortorder.Sorting
-	// Observed has the field ID of the column of each partition's observed order, by Entry.Scope. The ID is 0 if the
+	// Observed has the field ID of the column of each partition's observed order, by Entry.Scope. The ID is nil if the
 	// partition was examined and shows no order. A partition that was not examined has no element; Plan.Unobserved
 	// lists those that the caller should examine. Observed applies only if Sorting has no keys.
-	Observed map[string]int
+	Observed map[string]*int
 	// Modified has, by path, the modification times in the object store of the data files whose age the metadata does
 	// not tell. Old files are rewritten with fewer deleted rows, and Plan.Undated lists the files for which that
 	// matters. A zero time means that the store could not tell. The map is not modified once it is set.

@@ -208,7 +208,7 @@ func (b *batch) partitionOf(e *Entry) *indexedPartition {
 // lastWrite returns when the partition of e was last written to. The surveyed snapshot ignores later
 // snapshots, so that its plan can be reproduced between the commits of earlier batches.
 func (b *batch) lastWrite(e *Entry, snapshotID int64) int64 {
-	if snapshotID == b.index.surveyedSnapshot {
+	if surveyed := b.index.surveyedSnapshot; surveyed != nil && *surveyed == snapshotID {
 		return b.partitionOf(e).lastSurveyedWrite
 	}
 	return b.partitionOf(e).lastWrite

@@ -27,7 +27,7 @@ type index struct {
 	spill   *spillFile
 	options SurveyOptions
 
-	surveyedSnapshot int64           // its ID; 0 during the survey
+	surveyedSnapshot *int64          // its ID; nil during the survey
 	matching         *filter.PathSet // the surveyed data files that may match SurveyOptions.Where; nil means all
 	pruned           map[string]bool // paths of the data manifests that are not read
 
@@ -256,7 +256,7 @@ func (idx *index) partitionOf(tbl *table.Table, e *Entry) *indexedPartition {
 		// The Go types of the values depend on the manifest, and are part of a task's digest. They must
 		// not depend on which manifest happened to be read first.
 		part := idx.partitions[position]
-		if from := e.manifest.FilePath(); idx.surveyedSnapshot == 0 && from < part.valuesFrom {
+		if from := e.manifest.FilePath(); idx.surveyedSnapshot == nil && from < part.valuesFrom {
 			part.values = e.File.Partition()
 			part.valuesFrom = from
 		}

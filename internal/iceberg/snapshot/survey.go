@@ -104,7 +104,7 @@ func (s *Survey) read(ctx context.Context, tbl *table.Table, reader manifest.Rea
 		indexed.surveyed = true
 		s.blocks = append(s.blocks, indexed.blocks...)
 	}
-	s.index.surveyedSnapshot = tbl.CurrentSnapshot().SnapshotID
+	s.index.surveyedSnapshot = new(tbl.CurrentSnapshot().SnapshotID)
 
 	// Count the entries of each partition, and queue the partitions that may have work.
 	currentSpec := tbl.Metadata().DefaultPartitionSpec()

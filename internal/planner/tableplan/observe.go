@@ -37,14 +37,14 @@ const (
 // orders to r.Observed.
 func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Request, s *snapshot.Snapshot) (*planner.Plan, error) {
 	if r.Observed == nil {
-		r.Observed = make(map[string]int)
+		r.Observed = make(map[string]*int)
 	}
 	for {
 		// The planner needs each file's range in the column of its partition's observed order.
 		byColumn := make(map[int][]*snapshot.Entry)
 		for _, e := range s.Data {
-			if id := r.Observed[e.Scope()]; id != 0 {
-				byColumn[id] = append(byColumn[id], e)
+			if id := r.Observed[e.Scope()]; id != nil {
+				byColumn[*id] = append(byColumn[*id], e)
 			}
 		}
 		for id, data := range byColumn {
@@ -76,8 +76,8 @@ func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Reques
 
 // observe finds the column by which the files of each partition are ordered, from the column bounds of a sample of the
 // files. Each element of partitions has the data files of one partition. It stores the column's field ID in observed,
-// by Entry.Scope, or 0 if the files show no order.
-func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions [][]*snapshot.Entry, observed map[string]int) error {
+// by Entry.Scope, or nil if the files show no order.
+func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions [][]*snapshot.Entry, observed map[string]*int) error {
 	columns, isKey := sortableColumns(tbl.Schema(), p.Snapshot)
 
 	var entries []*snapshot.Entry
@@ -115,12 +115,12 @@ func observe(ctx context.Context, tbl *table.Table, p *planner.Plan, partitions 
 
 	for i, sample := range samples {
 		scope := partitions[i][0].Scope()
-		observed[scope] = 0
+		observed[scope] = nil
 		c, found := sample.Observe()
 		if !found {
 			continue
 		}
-		observed[scope] = columns[c].Keys[0].FieldID
+		observed[scope] = new(columns[c].Keys[0].FieldID)
 		p.Snapshot.SetRanges(tbl, partitions[i], columns[c], func(e *snapshot.Entry) (rowsort.Range, bool) {
 			if ranges[e] == nil {
 				return rowsort.Range{}, false
