@@ -260,6 +260,11 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 	switch {
 	case isKey:
 		_, mapping := known.newValue().(*Properties)
+		if known.isList && known.name == full && v.Kind == yaml.SequenceNode {
+			if v = r.joinList(known, label, v); v == nil {
+				return
+			}
+		}
 		s, hasValue := r.readValue(mapping, label, v)
 		first, isRepeated := sc.settings[full]
 		switch {
@@ -286,6 +291,27 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 		}
 		r.forEachPair(v, label, func(name string, k, v *yaml.Node) { r.readEntry(sc, joinKey(full, name), k, v) })
 	}
+}
+
+// joinList returns the scalar that has the elements of a YAML list, separated by commas. It returns nil if an element
+// is invalid. Each element is validated alone, because it could pass for the end of the previous one once it is joined.
+func (r *reader) joinList(k *key, label string, list *yaml.Node) *yaml.Node {
+	var elements []string
+	for _, item := range list.Content {
+		item = resolveAlias(item)
+		if item.Kind != yaml.ScalarNode || isNull(item) || strings.TrimSpace(item.Value) == "" {
+			r.violations.add(label, r.originOf(item, label), "each element of the list must be a single value that is not empty")
+			return nil
+		}
+		if k.validate != nil {
+			if err := k.validate(item.Value); err != nil {
+				r.violations.add(label, r.originOf(item, label), "%v", err)
+				return nil
+			}
+		}
+		elements = append(elements, item.Value)
+	}
+	return &yaml.Node{Kind: yaml.ScalarNode, Value: strings.Join(elements, ","), Line: list.Line}
 }
 
 // readValue reads a scalar, or a mapping if mapping is set. It reports whether there was a value.

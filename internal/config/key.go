@@ -16,6 +16,8 @@ type key struct {
 	doc string
 	// def is the default in configuration syntax. defDoc describes a default that is not a constant.
 	def, defDoc string
+	// isList means that the value has elements separated by commas, which a file may also give as a YAML list.
+	isList bool
 	// enum lists the valid values.
 	enum []string
 	// unsupported maps recognized but unsupported values to the reason.

@@ -83,7 +83,7 @@ func catalogKeys() []*key {
 			unsupported: map[string]string{"hadoop": noCompareAndSwapReason}},
 		{name: "catalog.name", doc: "Catalog name. It selects one of PyIceberg's catalogs. A SQL catalog stores its tables under this name.",
 			defDoc: "the default or only catalog"},
-		{name: "catalog.uri", doc: catalogURIDoc()},
+		{name: "catalog.uri", isList: true, doc: catalogURIDoc()},
 		{name: "catalog.warehouse", doc: "Warehouse name or location. For Glue, a catalog ID such as a 12-digit account ID; if empty or a location, the credentials' account is used."},
 		{name: "catalog.credential", doc: "OAuth2 client credentials, client_id:client_secret."},
 		{name: "catalog.token", doc: "Bearer token. If the catalog rejects it, its file is read again."},
@@ -209,7 +209,7 @@ func policyKeys() []*key {
 	branch := &key{name: keyBranch, doc: "Branch to compact, inspect and rewrite the manifests of. The other steps ignore it.", def: "main"}
 	external := &key{name: keyExternal, def: "false", doc: "Maintain a table although its location holds a Delta Lake, Hudi or Paimon table, " +
 		"or a version-hint.text file, or although its writer keeps its own list of files. If that system is still in use, it can lose data."}
-	bookmarks := &key{name: keyBookmarks, defDoc: "none", validate: checkBookmarkKeys,
+	bookmarks := &key{name: keyBookmarks, isList: true, defDoc: "none", validate: checkBookmarkKeys,
 		doc: "Snapshot summary keys, such as \"watermark, batch-id\", in which your own jobs record their progress. Expiration repeats such a key in an empty snapshot " +
 			"before its last snapshot expires, so that a job finds it however long it pauses. Unlike other settings, the lists from the defaults, matching entries and the table property add up."}
 	return slices.Concat([]*key{branch, external, bookmarks}, compactKeys(), manifestsKeys(), statisticsKeys(), expireKeys(), orphansKeys())
@@ -228,7 +228,7 @@ func manifestsKeys() []*key {
 func statisticsKeys() []*key {
 	return []*key{
 		{name: "statistics.enabled", doc: "Compute table and partition statistics in compactor run.", def: "false"},
-		{name: "statistics.columns", doc: "Columns for which to count distinct values, such as \"region, customer\". Quote names as in compact.sort_order.",
+		{name: "statistics.columns", isList: true, doc: "Columns for which to count distinct values, such as \"region, customer\". Quote names as in compact.sort_order.",
 			defDoc: "all top-level columns of primitive types"},
 		{name: "statistics.partitions", doc: "Also write partition statistics. Disable this if the catalog rejects them.",
 			def: "true"},
@@ -282,9 +282,9 @@ func compactKeys() []*key {
 			def: "small-files", enum: []string{"small-files", "bytes-asc", "bytes-desc", "files-asc", "files-desc"}},
 		{name: keyStrategy, doc: "Rewrite strategy. binpack preserves row order, sort uses sort_order or the table's sort order, and zorder and hilbert cluster rows by cluster_by. auto follows the table's sort order, or else the order that the data has.",
 			def: "auto", enum: []string{"auto", "binpack", "sort", "zorder", "hilbert"}},
-		{name: keySortOrder, doc: "Overrides the table's sort order. Lists columns or transforms with an optional direction and null order, such as \"region, ts desc nulls last, bucket(16, id)\". Quote special names with double quotes or backticks.",
+		{name: keySortOrder, isList: true, doc: "Overrides the table's sort order. Lists columns or transforms with an optional direction and null order, such as \"region, ts desc nulls last, bucket(16, id)\". Quote special names with double quotes or backticks.",
 			defDoc: "the table's sort order"},
-		{name: keyClusterBy, doc: "Columns to cluster by instead of sorting, such as \"region, ts, customer\". Rows follow a space-filling curve, so a filter on any of these columns reads less data.",
+		{name: keyClusterBy, isList: true, doc: "Columns to cluster by instead of sorting, such as \"region, ts, customer\". Rows follow a space-filling curve, so a filter on any of these columns reads less data.",
 			defDoc: "rows are not clustered"},
 		{name: "compact.max_overlap", doc: "In a sorted or clustered table, rewrite files of any size where more than this many key ranges overlap. The work depends on the amount of new data, not on the table's size.",
 			def: "6", low: "2", high: "10000", zeroDoc: "disabled"},
@@ -309,7 +309,7 @@ func expireKeys() []*key {
 			properties: []string{"history.expire.min-snapshots-to-keep", "min-snapshots-to-keep"}},
 		{name: "expire.stream_max_age", doc: "How long expiration retains the last commit of a stopped streaming writer, such as Flink, Kafka Connect or Spark, and all later snapshots. Afterward, only its bookmark stays. For this long, compaction also keeps files in the partition spec that the writer upserts with. Below 30d, the value also limits how long orphan removal keeps the writer's uncommitted files.",
 			def: "30d", low: "1s", high: "36500d", zeroDoc: "streams are not protected"},
-		{name: "expire.harmless_summary_keys", doc: "Snapshot summary keys, such as \"ticket, author\", in which no writer records its progress. Expiration retains no snapshots for them, and compactor's snapshots do not repeat them. Keys of Flink, Kafka Connect and Spark streaming have no effect here.",
+		{name: "expire.harmless_summary_keys", isList: true, doc: "Snapshot summary keys, such as \"ticket, author\", in which no writer records its progress. Expiration retains no snapshots for them, and compactor's snapshots do not repeat them. Keys of Flink, Kafka Connect and Spark streaming have no effect here.",
 			defDoc: "every unknown key counts as a streaming writer"},
 		{name: "expire.allow_flink_v3_upsert", doc: "Expire snapshots of a format v3 table that Flink upserts into. With Iceberg 1.11 and 1.12, this stops the Flink job permanently.",
 			def: "false"},
@@ -317,7 +317,7 @@ func expireKeys() []*key {
 			def: "false"},
 		{name: "expire.use_trash", doc: "Move the files of expired snapshots to the trash for orphans.grace_period, instead of deleting them at once. Where no trash is possible, the default deletes them, and an explicit true fails.",
 			def: "true"},
-		{name: "expire.locations", doc: "Locations outside the table's directory, such as \"s3://landing/orders, s3://old/orders\", in which its files may be deleted and restored, and compacted even if the location is another table's. Orphan removal searches them only where they include the table's location.",
+		{name: "expire.locations", isList: true, doc: "Locations outside the table's directory, such as \"s3://landing/orders, s3://old/orders\", in which its files may be deleted and restored, and compacted even if the location is another table's. Orphan removal searches them only where they include the table's location.",
 			defDoc: "external files are kept and reported", operatorOnly: true, validate: func(raw string) error { _, err := ParseLocations(raw); return err }},
 		{name: "expire.clean_expired_metadata", doc: "Also remove unused schemas and partition specs.", def: "false"},
 	}
