@@ -87,6 +87,32 @@ func TestLimitation_FailsOnlyExplicitSteps(t *testing.T) {
 	}
 }
 
+func TestLimitation_EncryptedTableIsNotBroken(t *testing.T) {
+	t.Parallel()
+	create := func(properties iceberg.Properties) *fixture {
+		f, tbl := newLimitedTable(t, properties)
+		writeTextFile(t, strings.TrimPrefix(tbl.CurrentSnapshot().ManifestList, "file://"), "AGS1 and then ciphertext")
+		return f
+	}
+
+	f := create(iceberg.Properties{"encryption.key-id": "k"})
+	for _, command := range []string{"compact", "manifests", "statistics", "expire", "orphans", "inspect"} {
+		r := f.runOnTable(command)
+		require.Equal(t, 3, r.code, command+": "+r.stdout+r.stderr)
+		require.Contains(t, r.stdout+r.stderr, "encrypted table", command)
+	}
+	for _, command := range []string{"history", "repair"} {
+		r := f.runOnTable(command)
+		require.NotEqual(t, 6, r.code, command+": "+r.stdout+r.stderr)
+		require.NotContains(t, r.stdout+r.stderr, "corrupt", command)
+	}
+	r := f.compactor("inspect", "--config", f.config, "--all")
+	require.Zero(t, r.code, r.stderr)
+	require.Contains(t, r.stdout+r.stderr, "encrypted table")
+
+	require.Equal(t, 1, create(nil).runOnTable("compact").code, "without encryption, the manifest list is corrupt")
+}
+
 func TestLimitation_MistakesStillFailRun(t *testing.T) {
 	t.Parallel()
 	for property, step := range map[string]string{"gc.enabled": "expire", "write.format.default": "compact"} {

@@ -194,8 +194,8 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 	if err != nil {
 		return t.rejectBranch(op, err)
 	}
-	if err := t.Runner.Catalog.CheckPlain(t.Table.Identifier()); err != nil {
-		rep := result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: err.Error()}
+	if err := t.checkSupported(op); err != nil {
+		rep := result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: outcome.Message(err)}
 		if t.explicit {
 			return rep, err
 		}
@@ -204,11 +204,6 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 	}
 	if t.explicit {
 		return deferOnMaxDuration(op.Run(ctx, t))
-	}
-
-	// Every step reads manifests, and encrypted manifests would look corrupt.
-	if limitation, reason := support.TableLimitation(t.Table); limitation == outcome.LimitationEncryption {
-		return result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: reason, Limitation: limitation}, nil
 	}
 
 	// Run the step. An error without a limitation is returned as it is, unless the step only ran out of time.
@@ -243,6 +238,18 @@ func (t Target) runOnBranch(ctx context.Context, op Operation) (_ result.Step, e
 		return t.reportWait(ctx, op, rep, w)
 	}
 	return rep, nil
+}
+
+// checkSupported returns an error that wraps ErrSkipped if op cannot work on the table at all. A recovery that the
+// caller asks for may proceed on an encrypted table, because restoring files or repointing needs no manifests.
+func (t Target) checkSupported(op Operation) error {
+	if err := t.Runner.Catalog.CheckPlain(t.Table.Identifier()); err != nil {
+		return err
+	}
+	if t.explicit && op.Traits().Recovers {
+		return nil
+	}
+	return support.RejectEncrypted(t.Table)
 }
 
 // rejectBranch returns the result of a step whose branch could not be selected; err is the error of OnBranch. A

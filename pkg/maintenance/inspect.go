@@ -131,12 +131,13 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 		errs = append(errs, failure.Err)
 	}
 
-	// A table that lacks the requested branch is only skipped, unless the caller named that table.
+	// A table that is encrypted or lacks the requested branch is only skipped, unless the caller named that table.
 	healths, tableErrs := inspector{r, o}.inspectConcurrently(ctx, selection.Chosen)
 	for n, ident := range selection.Chosen {
 		h, err := healths[n], tableErrs[n]
 		name := tablename.String(ident)
-		if runner.LacksBranch(err) && !selection.IsNamed(ident) {
+		isSkipped := runner.LacksBranch(err) || outcome.LimitationOf(err) == outcome.LimitationEncryption
+		if isSkipped && !selection.IsNamed(ident) {
 			doc.Skipped = append(doc.Skipped, inspect.SkippedTable{Table: name, Reason: err.Error()})
 			continue
 		}
@@ -224,6 +225,9 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return inspect.Health{}, err
 	}
 
+	if err := support.RejectEncrypted(tgt.Table); err != nil {
+		return inspect.Health{}, err
+	}
 	if _, err := checkColumnFlags(tgt, result.StepCompact); err != nil {
 		return inspect.Health{}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/bookmark"
+	"compactor/internal/iceberg/support"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -78,6 +79,9 @@ func NewPlan(ctx context.Context, tbl *table.Table, o Options) (*Plan, error) {
 	t := runner.TargetOf(cfg, adopted)
 	if cfg.Disabled(t.Name, tbl.Properties()) {
 		return skippedPlan(tbl, "the table property compactor.disabled is set"), nil
+	}
+	if err := support.RejectEncrypted(tbl); err != nil {
+		return skippedPlan(tbl, outcome.Message(err)), nil
 	}
 	if err := t.ValidateProperties(result.StepCompact); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)

@@ -27,6 +27,15 @@ func TableLimitation(tbl *table.Table) (outcome.Limitation, string) {
 	return "", ""
 }
 
+// RejectEncrypted returns an error that wraps ErrSkipped if tbl is encrypted. Call it before reading manifests, because
+// encrypted manifests look corrupt.
+func RejectEncrypted(tbl *table.Table) error {
+	if limitation, reason := TableLimitation(tbl); limitation == outcome.LimitationEncryption {
+		return outcome.WithLimitation(limitation, fmt.Errorf("%s: %w", reason, outcome.ErrSkipped))
+	}
+	return nil
+}
+
 // FileLimitation returns the limitation that prevents reading a data or delete file, or "".
 func FileLimitation(f iceberg.DataFile) outcome.Limitation {
 	switch {
