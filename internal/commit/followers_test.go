@@ -232,3 +232,20 @@ func TestFollowers_RollbackTakesThemAlong(t *testing.T) {
 	require.Equal(t, rows, tabletest.Rows(t, f.Load()))
 	require.Equal(t, target, history.Head(f.Load()))
 }
+
+func TestFollowers_RollbackLeavesMovedBackup(t *testing.T) {
+	for _, wapEnabled := range []string{"true", "false"} {
+		f := newPublishedTable(t)
+		f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.wap.enabled": wapEnabled}))
+		target := f.Load().CurrentSnapshot().ParentSnapshotID
+		f.PointRef("backup", table.BranchRef, table.MainBranch)
+		require.Equal(t, []string{audit, "backup"}, f.RewriteAll().MovedBranches)
+		backup := refsOf(f)["backup"]
+
+		rep, err := f.Apply(maintenance.RepairOptions{RollbackTo: target})
+		require.NoError(t, err)
+		require.Equal(t, []string{audit}, rep.MovedBranches)
+		require.Equal(t, backup, refsOf(f)["backup"])
+		require.Equal(t, target, history.Head(f.LoadAudit()))
+	}
+}

@@ -23,6 +23,7 @@ type Repair struct {
 	FilesPutBack int64 `json:"files_put_back,omitempty"` // the inputs of compactions, and their deletes
 
 	RolledBackTo  *int64   `json:"rolled_back_to,omitempty"` // the new head of the branch
+	Followers     []string `json:"-"`                        // the other branches that the rollback takes along
 	RepointedFrom string   `json:"repointed_from,omitempty"` // metadata file
 	RepointedTo   string   `json:"repointed_to,omitempty"`
 	Discarded     []string `json:"commits_discarded,omitempty"` // metadata files of failed commits

@@ -30,20 +30,38 @@ func movedBranches(s *table.Snapshot) (names []string) {
 	return names
 }
 
-// Followers returns the sorted names of the branches that a commit to main must take along if it changes no rows. They
+// TakesFollowers reports whether a new snapshot on main takes its Followers along. It does if it changes no rows. It also
+// does if it only applies lost deletes, which a follower has lost too. A repair may give up rows, which a backup must keep.
+func TakesFollowers(s *table.Snapshot) bool {
+	return PreservesRows(s.Summary) || (len(ResolvedDeletes(s)) > 0 && StepOf(s) != stepRepair)
+}
+
+// Followers returns the sorted names of the branches that a commit to main takes along; see TakesFollowers. They
 // point at the head of main, and satisfy IsPublished. meta must not be the view of another branch.
 func Followers(meta table.Metadata) []string {
 	return slices.DeleteFunc(levelBranches(meta), func(name string) bool { return !IsPublished(meta, name) })
 }
 
-// RollbackFollowers is like Followers for a rollback of main. A rollback gives up rows, which a backup branch must keep
-// even on a table that is published to. It therefore takes along only branches that compactor has moved before.
+// RollbackFollowers returns the branches that a rollback of main may take along: they point at its head, and compactor has
+// moved them before. A rollback gives up rows, which a backup branch must keep, and compactor also moves the backups of a
+// table that is published to. The caller must therefore confirm each branch with WasAhead.
 func RollbackFollowers(meta table.Metadata) []string {
 	var moved []string
 	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
 		moved = append(moved, movedBranches(s)...)
 	}
 	return slices.DeleteFunc(levelBranches(meta), func(name string) bool { return !slices.Contains(moved, name) })
+}
+
+// WasAhead reports whether an earlier version of a table shows that the named branch had commits that main lacked then,
+// and has received since. published has the IDs of the snapshots that main has had in later versions. A backup never
+// has a commit before main does.
+func WasAhead(earlier table.Metadata, branch string, published map[int64]bool) bool {
+	head, main := earlier.SnapshotByName(branch), earlier.CurrentSnapshot()
+	if head == nil || !published[head.SnapshotID] {
+		return false
+	}
+	return main == nil || (head.SnapshotID != main.SnapshotID && table.IsAncestorOf(head.SnapshotID, main.SnapshotID, earlier.SnapshotByID))
 }
 
 // levelBranches returns the sorted names of the other branches that point at the head of main.

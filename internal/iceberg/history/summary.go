@@ -109,7 +109,10 @@ func StepOf(s *table.Snapshot) string {
 	return step
 }
 
-const stepCompact = "compact"
+const (
+	stepCompact = "compact"
+	stepRepair  = "repair"
+)
 
 // LastCompaction returns when compactor last committed a compaction, according to the retained history of
 // the current snapshot. It returns the zero time if there is no such snapshot.

@@ -9,11 +9,11 @@ import (
 	"compactor/internal/iceberg/history"
 )
 
-// NewRequest returns the request that adds snapshots to the branch of tbl, in order. If none of them changes rows, the
+// NewRequest returns the request that adds snapshots to the branch of tbl, in order. If history.TakesFollowers holds for all, the
 // request also moves the branch's Followers to the last one, whose summary it changes to name them.
 func NewRequest(tbl *table.Table, snapshots ...*table.Snapshot) table.TableCommit {
 	var followers []string
-	if !slices.ContainsFunc(snapshots, func(s *table.Snapshot) bool { return !history.PreservesRows(s.Summary) }) {
+	if !slices.ContainsFunc(snapshots, func(s *table.Snapshot) bool { return !history.TakesFollowers(s) }) {
 		followers = Followers(tbl)
 	}
 	last := snapshots[len(snapshots)-1]

@@ -78,7 +78,7 @@ func (s *Subset) needs(meta table.Metadata, e *Entry) bool {
 }
 
 // ChangedData returns the data files that a snapshot of tbl has removed and added, according to the DELETED and ADDED
-// entries of the manifests that it wrote. The entries are those of [NewEntry].
+// entries of the manifests that it wrote. The entries are those of [NewEntry]. Like Snapshot.Data, they include no anchors.
 func ChangedData(ctx context.Context, tbl *table.Table, s *table.Snapshot) (removed, added []*Entry, err error) {
 	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, s)
 	if err != nil {
@@ -91,7 +91,7 @@ func ChangedData(ctx context.Context, tbl *table.Table, s *table.Snapshot) (remo
 
 	var mu sync.Mutex
 	err = reader.All(ctx, manifests, func(_ int, me iceberg.ManifestEntry) {
-		if me.Status() == iceberg.EntryStatusEXISTING || me.SnapshotID() != s.SnapshotID {
+		if me.Status() == iceberg.EntryStatusEXISTING || me.SnapshotID() != s.SnapshotID || manifest.IsAnchor(me.DataFile()) {
 			return
 		}
 		e := NewEntry(tbl, manifest.WithoutStatistics(me.DataFile(), me.DataFile().Partition()), me.SequenceNum())

@@ -824,3 +824,39 @@ func TestHeal_WaitsForAnUnpublishedBranch(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, tabletest.Rows(t, f.Load()))
 }
+
+func TestHeal_IgnoresAnchors(t *testing.T) {
+	for _, version := range []string{"2", "3"} {
+		f := lossFixture{Fixture: newUpsertedFixture(t, version)}
+		f.Settings["defaults.compact.rewrite_deletes"] = "false"
+		f.insert(tabletest.SequentialRows(5000, 2))
+		rows := tabletest.Rows(t, f.Load())
+		late := f.prepare(hasID(5000))
+		requireStatus(f.Fixture, maintenance.CompactOptions{}, outcome.Done)
+		require.NotEmpty(t, anchorSequences(f.Fixture))
+		late()
+
+		rep, err := f.Apply(maintenance.CompactOptions{})
+		require.NoError(t, err)
+		require.Equal(t, result.Healing{Commits: 1, Rows: 1}, rep.Healed)
+		require.ElementsMatch(t, withoutIDs(rows, 5000), tabletest.Rows(t, f.Load()))
+	}
+}
+
+func TestHeal_MovesOnlyPublishedBranches(t *testing.T) {
+	for _, isPublished := range []bool{true, false} {
+		inBothVersions(t, fmt.Sprint(isPublished), func(t *testing.T, f lossFixture) {
+			f.lose(f.prepare(hasID(4)))
+			f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"write.wap.enabled": fmt.Sprint(isPublished)}))
+			f.PointRef(steptest.AuditBranch, table.BranchRef, table.MainBranch)
+			want := history.Head(f.Load())
+
+			requireStatus(f.Fixture, maintenance.CompactOptions{}, outcome.Done)
+			require.ElementsMatch(t, withoutIDs(f.rows, 4), tabletest.Rows(t, f.Load()))
+			if isPublished {
+				want = history.Head(f.Load())
+			}
+			require.Equal(t, want, history.Head(f.LoadAudit()))
+		})
+	}
+}

@@ -259,7 +259,7 @@ func simulate(tbl *table.Table, first *result.Repair) (table.Metadata, error) {
 	meta := branchview.Main(tbl).Metadata()
 	switch {
 	case first.RolledBackTo != nil:
-		return metadataAfter(tbl, rollbackRequest(tbl, *first.RolledBackTo))
+		return metadataAfter(tbl, manifest.MoveBranches(tbl, first.Followers, *first.RolledBackTo))
 	case first.Operation == "":
 		return meta, nil
 	}

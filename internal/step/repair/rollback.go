@@ -35,12 +35,19 @@ func RollBack(ctx context.Context, cfg commit.Config, tbl *table.Table, snapshot
 type rollback struct {
 	target int64 // ID of the snapshot that becomes the head of the branch
 	report result.Repair
+
+	published []string // see publishedBranches
 }
 
 // run checks the rollback and commits it, and describes the outcome in r.report. It commits nothing in a dry run, if
 // the branch is already at the target, or if the rollback would be unsafe, in which case r.report.Obstacle says why. It
 // also records in e which snapshots are broken, if they are to expire afterward.
 func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *table.Table, e *expiration, o Options) error {
+	var err error
+	if r.published, err = publishedBranches(ctx, tbl); err != nil {
+		return fmt.Errorf("find the published branches of %s: %w", committer.Name(), err)
+	}
+
 	// List the commits to give up, and check the branch as it would be afterward.
 	if err := r.Rebase(ctx, tbl); err != nil {
 		return err
@@ -95,7 +102,7 @@ func (r *rollback) run(ctx context.Context, committer *commit.Committer, tbl *ta
 		return err
 	}
 	if o.DryRun {
-		committer.Result.AddMovedBranches(rollbackFollowers(tbl))
+		committer.Result.AddMovedBranches(r.report.Followers)
 		return nil
 	}
 
@@ -113,7 +120,7 @@ func (r *rollback) branchNotes(tbl *table.Table, repairCommand string) (notes []
 		return nil
 	}
 
-	meta, followers := tbl.Metadata(), rollbackFollowers(tbl)
+	meta, followers := tbl.Metadata(), r.report.Followers
 	oldestGivenUp := r.report.GivenUp[len(r.report.GivenUp)-1].SnapshotID
 	for name, ref := range meta.Refs() {
 		if name == table.MainBranch || ref.SnapshotRefType != table.BranchRef {
@@ -152,6 +159,7 @@ func (r *rollback) checkTarget(ctx context.Context, tbl *table.Table, o Options)
 func (r *rollback) Rebase(_ context.Context, tbl *table.Table) error {
 	r.report.RolledBackTo = nil
 	r.report.GivenUp = nil
+	r.report.Followers = slices.DeleteFunc(history.RollbackFollowers(tbl.Metadata()), func(name string) bool { return !slices.Contains(r.published, name) })
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		if s.SnapshotID == r.target {
 			return nil
@@ -167,20 +175,7 @@ func (r *rollback) Stage(_ context.Context, tbl *table.Table) (table.TableCommit
 	if !r.report.Changes() {
 		return table.TableCommit{}, nil, commit.ErrNothingToCommit
 	}
-	return rollbackRequest(tbl, r.target), r, nil
-}
-
-// rollbackRequest returns the request that moves the branch of tbl back to the snapshot target. A rollback of main takes
-// along the branches that have moved with it. Their next publish would otherwise undo the rollback.
-func rollbackRequest(tbl *table.Table, target int64) table.TableCommit {
-	return manifest.MoveBranches(tbl, rollbackFollowers(tbl), target)
-}
-
-func rollbackFollowers(tbl *table.Table) []string {
-	if branchview.Name(tbl) != table.MainBranch {
-		return nil
-	}
-	return history.RollbackFollowers(tbl.Metadata())
+	return manifest.MoveBranches(tbl, r.report.Followers, r.target), r, nil
 }
 
 func (*rollback) Committed(int64)           {}

@@ -64,10 +64,10 @@ var commitGuards = []guard{
 	},
 	{
 		name:        "a rollback leaves a backup branch alone",
-		file:        "internal/iceberg/history/publishing.go",
-		snippet:     "return !slices.Contains(moved, name)",
-		replacement: "return len(moved) == 0",
-		test:        "TestFollowers_RollbackTakesThemAlong",
+		file:        "internal/step/repair/published.go",
+		snippet:     "history.WasAhead(earlier, name, onMain)",
+		replacement: "true",
+		test:        "TestFollowers_RollbackLeavesMovedBackup",
 		pkg:         "internal/commit",
 	},
 	{
@@ -302,5 +302,13 @@ var commitGuards = []guard{
 		replacement: "}",
 		test:        "TestClaimKey_PyIcebergAndOwnConfiguration",
 		pkg:         "./cmd/compactor",
+	},
+	{
+		name:        "healing takes a published branch along",
+		file:        "internal/iceberg/history/publishing.go",
+		snippet:     "len(ResolvedDeletes(s)) > 0 &&",
+		replacement: "false &&",
+		test:        "TestHeal_MovesOnlyPublishedBranches",
+		pkg:         "internal/step/compact",
 	},
 }
