@@ -102,7 +102,7 @@ linters:
             compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/engine,
             compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
             compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
-            compactor/internal/step/expire, compactor/internal/step/statistics/stats,
+            compactor/internal/step/expire, compactor/internal/step/statistics/stats, compactor/internal/survivor,
             compactor/internal/store, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/trash]
           deny: *module
@@ -197,6 +197,13 @@ linters:
             compactor/internal/scalar, compactor/internal/store$, compactor/internal/store/tableio, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/limits]
           deny: *module
+        survivor:
+          files: ["**/internal/survivor/**", "!$test"]
+          list-mode: lax
+          allow: [
+            compactor/internal/engine$, compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parquet/audit,
+            compactor/internal/store]
+          deny: *module
         planner:
           files: ["**/internal/planner/**", "!$test"]
           list-mode: lax
@@ -261,7 +268,7 @@ linters:
           allow: [compactor/internal/spark, compactor/internal/limits]
           deny: *module
         libraries:
-          files: ["**/internal/{avrofile,catalog/ownership,commit,engine,gc,iceberg,parquet,planner,step,store,trash}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
+          files: ["**/internal/{avrofile,catalog/ownership,commit,engine,gc,iceberg,parquet,planner,step,store,survivor,trash}/**", "**/pkg/{maintenance,rewrite}/**", "!$test"]
           deny: [{pkg: github.com/jackc/pgx, desc: maintenance must not depend on PostgreSQL}]
         standalone:
           files: ["**/pkg/claim/**", "!$test"]

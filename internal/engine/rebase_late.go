@@ -21,9 +21,9 @@ type LostDelete struct {
 	Positions  []int64
 }
 
-// lostVectors returns the deletion vectors of lost that are in head. The commit that resolves lost removes them, because
+// LostVectors returns the deletion vectors of lost that are in head. The commit that resolves lost removes them, because
 // two writers may each have added a vector for the same data file, which makes the table invalid.
-func lostVectors(head *snapshot.Snapshot, lost []LostDelete) (vectors []iceberg.DataFile) {
+func LostVectors(head *snapshot.Snapshot, lost []LostDelete) (vectors []iceberg.DataFile) {
 	writes := map[string][]int64{} // by data file
 	for _, l := range lost {
 		writes[l.DataFile] = append(writes[l.DataFile], l.SnapshotID)
@@ -54,7 +54,7 @@ func (res *Result) CanRebaseLateDeletes(head *snapshot.Snapshot) bool {
 //
 //nolint:revive // Each of the six parameters is a separate input.
 func RebaseLateDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, head *snapshot.Snapshot, results []Result, lost []LostDelete) (manifest.FileChanges, error) {
-	changes := manifest.FileChanges{SnapshotID: head.ID, Remove: lostVectors(head, lost), Operation: deleteOperation(tbl)}
+	changes := manifest.FileChanges{SnapshotID: head.ID, Remove: LostVectors(head, lost), Operation: deleteOperation(tbl)}
 	storage, err := files.Open(ctx, tbl)
 	if err != nil {
 		return changes, err

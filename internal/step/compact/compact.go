@@ -78,7 +78,7 @@ type Rewriter interface {
 	Check(ctx context.Context, tbl *table.Table, plan *planner.Plan, results []engine.Result) (engine.CheckResult, error)
 	Rebase(ctx context.Context, tbl *table.Table, files *tableio.Files, head *planner.Plan, checked engine.CheckResult, results []engine.Result) (engine.CheckResult, error)
 	ConvertDeletes(ctx context.Context, tbl *table.Table, files *tableio.Files, inputs []snapshot.File) (*engine.Conversion, error)
-	FindSurvivors(ctx context.Context, tbl *table.Table, lost []engine.LostDelete) (*engine.Survivors, error)
+	NewRowReader() *engine.RowReader
 }
 
 // Workers rewrite groups in other processes.

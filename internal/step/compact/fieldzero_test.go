@@ -1,12 +1,12 @@
 package compact_test
 
 import (
-	"encoding/json"
-	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/history"
@@ -17,23 +17,13 @@ import (
 )
 
 // createFromFieldID creates a table whose column id has the given field ID. A catalog numbers new columns from 1, so the
-// metadata is edited. layout is "partitioned", "sorted" or "plain".
-func createFromFieldID(f *steptest.Fixture, id int, version, layout string) {
-	f.CreateTable(f.Ident, steptest.WithProps(table.PropertyFormatVersion, version))
+// metadata is edited.
+func createFromFieldID(f *steptest.Fixture, id int) {
+	f.CreateTable(f.Ident)
 	f.EditMetadata(func(meta map[string]any) {
 		meta["schemas"] = []any{iceberg.NewSchema(0,
 			iceberg.NestedField{ID: id, Name: "id", Type: iceberg.PrimitiveTypes.Int64},
 			iceberg.NestedField{ID: 2, Name: "s", Type: iceberg.PrimitiveTypes.String})}
-		switch layout {
-		case "partitioned":
-			meta["last-partition-id"] = 1000
-			meta["partition-specs"] = json.RawMessage(fmt.Sprintf(
-				`[{"spec-id":0,"fields":[{"source-id":%d,"field-id":1000,"name":"part","transform":"truncate[1000]"}]}]`, id))
-		case "sorted":
-			meta["default-sort-order-id"] = 1
-			meta["sort-orders"] = json.RawMessage(fmt.Sprintf(
-				`[{"order-id":1,"fields":[{"source-id":%d,"transform":"identity","direction":"desc","null-order":"nulls-last"}]}]`, id))
-		}
 	})
 }
 
@@ -47,21 +37,48 @@ func deleteKey(f *steptest.Fixture, fieldID, key int) {
 	f.CommitUnchecked(nil, b.EqualityFieldIDs([]int{fieldID}).Build())
 }
 
+// idsOfOnlyFile reads the column id of the table's only file. iceberg-go cannot scan a column with the field ID 0.
+func idsOfOnlyFile(f *steptest.Fixture) []int64 {
+	files := steptest.CurrentFiles(f.T, f.Load())
+	require.Len(f.T, files, 1)
+	reader, err := file.OpenParquetFile(strings.TrimPrefix(files[0].FilePath(), "file://"), false)
+	require.NoError(f.T, err)
+	defer func() { require.NoError(f.T, reader.Close()) }()
+
+	var ids []int64
+	for i := range reader.NumRowGroups() {
+		column, err := reader.RowGroup(i).Column(0)
+		require.NoError(f.T, err)
+		values, ok := column.(*file.Int64ColumnChunkReader)
+		require.True(f.T, ok)
+		batch := make([]int64, reader.RowGroup(i).NumRows())
+		_, n, err := values.ReadBatch(int64(len(batch)), batch, make([]int16, len(batch)), nil)
+		require.NoError(f.T, err)
+		ids = append(ids, batch[:n]...)
+	}
+	return ids
+}
+
 // Each step must treat a column with the field ID 0 like one with the field ID 1.
 func TestFieldIDZero_EveryStep(t *testing.T) {
-	for layout, version := range map[string]string{"plain": "2", "partitioned": "3", "sorted": "2"} {
-		t.Run(layout, func(t *testing.T) {
+	for name, order := range map[string]string{"observed order": "", "requested order": "id desc"} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var observed [2][]any
 			for id := range 2 {
 				f := steptest.New(t, steptest.Options{})
-				createFromFieldID(f, id, version, layout)
-				rows := tabletest.Rows(t, tabletest.AppendFiles(t, f.Load(), 6, 3))
+				if order != "" {
+					f.Settings["defaults.compact.sort_order"] = order
+				}
+				createFromFieldID(f, id)
+				tabletest.AppendFiles(t, f.Load(), 6, 3)
 				requireStatus(f, maintenance.ManifestsOptions{}, outcome.Done)
 				requireStatus(f, maintenance.CompactOptions{}, outcome.Done)
-				require.ElementsMatch(t, rows, tabletest.Rows(t, f.Load()))
+				ids := idsOfOnlyFile(f)
+				require.Len(t, ids, 18)
 
-				f.DeleteByPosition(4)
+				path := steptest.CurrentFiles(t, f.Load())[0].FilePath()
+				tabletest.CommitDuckDBDelete(t, f.Load(), path, path, int64(slices.Index(ids, 4)))
 				deleteKey(f, id, 7)
 				requireStatus(f, steptest.ConvertOptions(), outcome.Done)
 				deleteKey(f, id, 9)
@@ -75,13 +92,12 @@ func TestFieldIDZero_EveryStep(t *testing.T) {
 				_, err := f.Run(maintenance.CompactOptions{})
 				require.NoError(t, err)
 				require.Empty(t, checkTable(f).Findings)
-				require.ElementsMatch(t, withoutIDs(rows, 4, 7, 9), withoutIDs(tabletest.Rows(t, f.Load()), 18, 19))
+				require.ElementsMatch(t, []int64{0, 1, 2, 3, 5, 6, 8, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19}, idsOfOnlyFile(f))
 
 				files := steptest.CurrentFiles(t, f.Load())
-				require.Len(t, files, 1)
 				require.NotEmpty(t, files[0].UpperBoundValues()[id])
 				observed[id] = []any{
-					tabletest.Rows(t, f.Load()), rep.Notes, files[0].SortOrderID(), files[0].Partition(),
+					ids, idsOfOnlyFile(f), rep.Notes, files[0].SortOrderID(),
 					files[0].LowerBoundValues()[id], files[0].UpperBoundValues()[id], files[0].ValueCounts()[id],
 				}
 			}

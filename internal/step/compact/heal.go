@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
+	"compactor/internal/survivor"
 )
 
 // maxHealings limits how often a step heals lost deletes and continues, so that writers that keep losing deletes cannot
@@ -76,7 +77,7 @@ func (c *Compaction) previewHealing(ctx context.Context, tbl *table.Table) error
 
 // findSurvivors returns the rows that the lost deletes of tbl have missed, or nil if there are no lost deletes. It only
 // reads.
-func (c *Compaction) findSurvivors(ctx context.Context, tbl *table.Table) (*engine.Survivors, error) {
+func (c *Compaction) findSurvivors(ctx context.Context, tbl *table.Table) (*survivor.Survivors, error) {
 	lost, err := check.FindLostDeletes(ctx, tbl, check.LostDeleteOptions{After: c.checkedSequence})
 	if err != nil || len(lost) == 0 {
 		return nil, err
@@ -100,9 +101,9 @@ func (c *Compaction) findSurvivors(ctx context.Context, tbl *table.Table) (*engi
 		return nil, err
 	}
 
-	survivors, err := c.rewriter.FindSurvivors(ctx, tbl, deletes)
+	survivors, err := survivor.Find(ctx, c.rewriter.NewRowReader(), tbl, deletes)
 	switch {
-	case engine.PreventsHealing(err):
+	case survivor.PreventsHealing(err):
 		return nil, check.UnhealedError(ctx, tbl, lost, err)
 	case err != nil:
 		return nil, fmt.Errorf("search for the rows of lost deletes in %s: %w", c.committer.Name(), err)
@@ -115,7 +116,7 @@ type healingCommit struct {
 	compaction *Compaction
 	round      *commit.Round
 
-	survivors *engine.Survivors
+	survivors *survivor.Survivors
 	written   []string // the delete files that were written before the first request
 
 	changes   manifest.FileChanges // of the latest request
@@ -125,7 +126,7 @@ type healingCommit struct {
 // Rebase returns commit.ErrInvalidated if the commits in tbl call for another search.
 func (h *healingCommit) Rebase(ctx context.Context, tbl *table.Table) error {
 	err := h.survivors.Rebase(ctx, tbl)
-	if errors.Is(err, engine.ErrChanged) || errors.Is(err, engine.ErrUndecidable) {
+	if errors.Is(err, engine.ErrChanged) || errors.Is(err, survivor.ErrUndecidable) {
 		return commit.Invalidatedf("%v", err)
 	}
 	return err

@@ -1,7 +1,6 @@
 package compact_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -571,7 +570,7 @@ func TestHeal_ConcurrentWriters(t *testing.T) {
 			f.CommitUpdates(table.NewUpgradeFormatVersionUpdate(3))
 		}},
 		"deletes the row": {deleted: []int{4}, searches: 2, write: func(f lossFixture, _ *table.Table) { f.DeleteByPosition(4) }},
-		"updates the row": {deleted: []int{4}, inserted: []string{"id=4;s=new;"}, searches: 1, want: outcome.ErrBroken, write: func(f lossFixture, _ *table.Table) {
+		"updates the row": {deleted: []int{4}, inserted: []string{"id=4;s=new;"}, searches: 2, want: outcome.ErrBroken, write: func(f lossFixture, _ *table.Table) {
 			f.prepareUpdate(4, "new")()
 		}},
 		"heals the table": {deleted: []int{4}, searches: 1, write: func(f lossFixture, _ *table.Table) {
@@ -592,11 +591,9 @@ func TestHeal_ConcurrentWriters(t *testing.T) {
 			f.Commit.Claimer = steptest.HookedClaimer{Claimer: f.Claim, Before: sync.OnceFunc(func() { test.write(f, before) })}
 			searches := 0
 			f.WrapRewriter = func(r compact.Rewriter) compact.Rewriter {
-				return observedSearch{r, func(err error) {
+				return observedSearch{r, func() {
 					require.False(t, f.Claim.IsHeld(), "the search does not need the claim")
-					if err == nil {
-						searches++
-					}
+					searches++
 				}}
 			}
 
@@ -612,17 +609,16 @@ func TestHeal_ConcurrentWriters(t *testing.T) {
 	}
 }
 
-// observedSearch calls after with the error of each search for survivors.
+// observedSearch calls before at the start of each search for survivors.
 type observedSearch struct {
 	compact.Rewriter
 
-	after func(error)
+	before func()
 }
 
-func (o observedSearch) FindSurvivors(ctx context.Context, tbl *table.Table, lost []engine.LostDelete) (*engine.Survivors, error) {
-	survivors, err := o.Rewriter.FindSurvivors(ctx, tbl, lost)
-	o.after(err)
-	return survivors, err
+func (o observedSearch) NewRowReader() *engine.RowReader {
+	o.before()
+	return o.Rewriter.NewRowReader()
 }
 
 func TestHeal_FollowsAConcurrentRewrite(t *testing.T) {

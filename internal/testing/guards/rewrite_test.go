@@ -306,7 +306,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "a lost delete is not healed after an update of its row",
-		file:        "internal/engine/survivors.go",
+		file:        "internal/survivor/search.go",
 		snippet:     "\tif isUpdate {\n\t\treturn errUpdatedAgain(deleter)",
 		replacement: "\tif isUpdate && false {\n\t\treturn errUpdatedAgain(deleter)",
 		test:        "TestHeal_LeavesAmbiguityToTheOperator",
@@ -314,7 +314,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "healing deletes only as many equal rows as were lost",
-		file:        "internal/engine/survivors_match.go",
+		file:        "internal/survivor/match.go",
 		snippet:     "if left > 0 {",
 		replacement: "if left >= 0 {",
 		test:        "TestHeal_DeletesTheSurvivors",
@@ -322,7 +322,7 @@ var rewriteGuards = []guard{
 	},
 	{
 		name:        "healing searches again if a survivor has changed",
-		file:        "internal/engine/survivors_changes.go",
+		file:        "internal/survivor/survivors.go",
 		snippet:     "if gone.count() > 0 {",
 		replacement: "if gone.count() < 0 {",
 		test:        "TestHeal_ConcurrentWriters",

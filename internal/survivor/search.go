@@ -1,4 +1,7 @@
-package engine
+// Package survivor finds the rows that lost deletes have missed, by following them through the history of a branch. A lost
+// delete is a position delete that a writer committed after its data file had been replaced. Package engine reads the
+// rows and writes the deletes. docs/adr/0036-late-deletes-are-rebased.md has the design.
+package survivor
 
 import (
 	"cmp"
@@ -9,10 +12,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/engine/datafile"
+	"compactor/internal/engine"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
@@ -26,7 +28,7 @@ import (
 // operator can decide.
 var ErrUndecidable = errors.New("the surviving rows cannot be identified")
 
-// PreventsHealing reports whether a call of [Rewriter.FindSurvivors] that failed with err would fail again.
+// PreventsHealing reports whether a call of [Find] that failed with err would fail again.
 func PreventsHealing(err error) bool {
 	lasting := []error{ErrUndecidable, fs.ErrNotExist, store.ErrArchived, manifest.ErrCorrupt, audit.ErrCorrupt, audit.ErrUnsupported}
 	return slices.ContainsFunc(lasting, func(target error) bool { return errors.Is(err, target) })
@@ -61,11 +63,10 @@ func (r rowSets) count() (n int64) {
 	return n
 }
 
-// survivorSearch follows the rows of lost deletes through the history of a branch, oldest snapshot first.
-type survivorSearch struct {
-	rewriter *Rewriter
-	auditor  auditor
-	tbl      *table.Table
+// search follows the rows of lost deletes through the history of a branch, oldest snapshot first.
+type search struct {
+	reader *engine.RowReader
+	tbl    *table.Table
 
 	line   []*table.Snapshot      // the retained history of the branch, oldest first
 	at     int                    // the index in line of the snapshot that marked describes
@@ -84,8 +85,7 @@ type lostRows struct {
 	parts    [][]int64 // the positions in each of its delete files
 }
 
-// FindSurvivors finds the rows that lost deletes have missed in the current snapshot of tbl. It only reads, within
-// Options.Memory.
+// Find finds the rows that lost deletes have missed in the current snapshot of tbl. It only reads.
 //
 // It reads the rows from the replaced files, and finds them by value in the outputs of the rewrite that replaced those
 // files, and then in the outputs of any later rewrite. Equal rows are interchangeable, so it selects as many as were
@@ -98,8 +98,8 @@ type lostRows struct {
 // Either x of C is the survivor. If a later commit deletes both, nothing is left to do. If it deletes only one, or
 // updates them, the right result is unknown. The error then wraps ErrUndecidable. It also does if compactor did not
 // replace a file, or if the snapshot before that rewrite has expired.
-func (r *Rewriter) FindSurvivors(ctx context.Context, tbl *table.Table, lost []LostDelete) (*Survivors, error) {
-	s := &survivorSearch{rewriter: r.forGroups(1), marked: map[string]*markedFile{}, lost: map[string][]lostRows{}}
+func Find(ctx context.Context, reader *engine.RowReader, tbl *table.Table, lost []engine.LostDelete) (*Survivors, error) {
+	s := &search{reader: reader, marked: map[string]*markedFile{}, lost: map[string][]lostRows{}}
 	if err := s.open(ctx, tbl); err != nil {
 		return nil, err
 	}
@@ -121,20 +121,19 @@ func (r *Rewriter) FindSurvivors(ctx context.Context, tbl *table.Table, lost []L
 	if err != nil {
 		return nil, err
 	}
-	return &Survivors{Lost: lost, search: s, subset: subset, head: head, written: map[string]writtenDeletes{}}, nil
+	return &Survivors{Lost: lost, search: s, subset: subset, head: head, written: map[string]engine.RowDeletes{}}, nil
 }
 
 // open makes s read the history and the files of tbl.
-func (s *survivorSearch) open(ctx context.Context, tbl *table.Table) (err error) {
+func (s *search) open(ctx context.Context, tbl *table.Table) error {
 	s.tbl = tbl
 	s.line = slices.Collect(history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()))
 	slices.Reverse(s.line)
-	s.auditor, err = s.rewriter.newAuditor(ctx, datafile.NewSource(tbl))
-	return err
+	return s.reader.Open(ctx, tbl)
 }
 
 // addLostDeletes fills in s.lost and s.newestUpdate.
-func (s *survivorSearch) addLostDeletes(ctx context.Context, lost []LostDelete) error {
+func (s *search) addLostDeletes(ctx context.Context, lost []engine.LostDelete) error {
 	byWrite := map[int64]map[string][][]int64{}
 	for _, l := range lost {
 		if byWrite[l.SnapshotID] == nil {
@@ -162,7 +161,7 @@ func (s *survivorSearch) addLostDeletes(ctx context.Context, lost []LostDelete) 
 }
 
 // addsRows reports whether a snapshot adds data files, which may have new versions of the rows that it deletes.
-func (s *survivorSearch) addsRows(ctx context.Context, snap *table.Snapshot) (bool, error) {
+func (s *search) addsRows(ctx context.Context, snap *table.Snapshot) (bool, error) {
 	if history.Count(snap, "added-records") > 0 {
 		return true, nil
 	}
@@ -171,7 +170,7 @@ func (s *survivorSearch) addsRows(ctx context.Context, snap *table.Snapshot) (bo
 }
 
 // rewrittenFiles returns the inputs and outputs of a snapshot that rewrites data files, and nothing for other snapshots.
-func (s *survivorSearch) rewrittenFiles(ctx context.Context, snap *table.Snapshot) (inputs, outputs []*snapshot.Entry, err error) {
+func (s *search) rewrittenFiles(ctx context.Context, snap *table.Snapshot) (inputs, outputs []*snapshot.Entry, err error) {
 	if history.Summary(snap).Operation != table.OpReplace || history.Count(snap, "deleted-data-files") == 0 {
 		return nil, nil, nil
 	}
@@ -180,7 +179,7 @@ func (s *survivorSearch) rewrittenFiles(ctx context.Context, snap *table.Snapsho
 
 // findRewrites returns the index in s.line of the rewrite that replaced each file in s.lost, by path. It fills in
 // s.replaced.
-func (s *survivorSearch) findRewrites(ctx context.Context) (map[string]int, error) {
+func (s *search) findRewrites(ctx context.Context) (map[string]int, error) {
 	// The oldest snapshot does not count, because only its parent would show which rows were deleted before.
 	replacedAt := map[string]int{}
 	for i := len(s.line) - 1; i > 0 && len(replacedAt) < len(s.lost); i-- {
@@ -209,7 +208,7 @@ func (s *survivorSearch) findRewrites(ctx context.Context) (map[string]int, erro
 
 // followRewrite moves the marks from the inputs of the snapshot s.line[i] to its outputs, if it is a rewrite. It first
 // marks the lost rows of the inputs that replacedAt assigns to that snapshot.
-func (s *survivorSearch) followRewrite(ctx context.Context, i int, replacedAt map[string]int) error {
+func (s *search) followRewrite(ctx context.Context, i int, replacedAt map[string]int) error {
 	rewrite := s.line[i]
 	inputs, outputs, err := s.rewrittenFiles(ctx, rewrite)
 	inputs = slices.DeleteFunc(inputs, func(e *snapshot.Entry) bool { return s.marked[e.Path()] == nil && replacedAt[e.Path()] != i })
@@ -277,12 +276,12 @@ func liveFile(in *snapshot.Snapshot, path string) (snapshot.File, error) {
 
 // markLostRows marks the lost rows of the replaced file at path. before is the last snapshot that has the file. Rows
 // that were already deleted there did not survive. A deletion vector repeats such rows.
-func (s *survivorSearch) markLostRows(ctx context.Context, before *snapshot.Snapshot, path string) error {
+func (s *search) markLostRows(ctx context.Context, before *snapshot.Snapshot, path string) error {
 	f, err := liveFile(before, path)
 	if err != nil {
 		return err
 	}
-	deleted, err := s.rewriter.auditDeletedRows(ctx, s.auditor, []snapshot.File{f}, nil)
+	deleted, err := s.reader.DeletedRows(ctx, []snapshot.File{f})
 	if err != nil {
 		return err
 	}
@@ -324,7 +323,7 @@ func errUpdatedAgain(update *table.Snapshot) error {
 	return undecidablef("snapshot %d updated or copied a row that another commit deletes, so the new version may be unwanted", update.SnapshotID)
 }
 
-func (s *survivorSearch) markedEntries() (entries []*snapshot.Entry) {
+func (s *search) markedEntries() (entries []*snapshot.Entry) {
 	for _, m := range s.marked {
 		entries = append(entries, m.Entry)
 	}
@@ -334,7 +333,7 @@ func (s *survivorSearch) markedEntries() (entries []*snapshot.Entry) {
 // advance moves the search to the snapshot s.line[to], and returns that snapshot's files in subset, which must include
 // the marked files. No rewrite in between may have replaced a marked file. Rows that were deleted in between lose their
 // marks, provided that this settles their lost deletes. Otherwise the error wraps ErrUndecidable.
-func (s *survivorSearch) advance(ctx context.Context, subset *snapshot.Subset, to int) (*snapshot.Snapshot, error) {
+func (s *search) advance(ctx context.Context, subset *snapshot.Subset, to int) (*snapshot.Snapshot, error) {
 	current, gone, err := s.findGoneRows(ctx, subset, s.line[to])
 	if err != nil {
 		return nil, err
@@ -360,7 +359,7 @@ func (s *survivorSearch) advance(ctx context.Context, subset *snapshot.Subset, t
 }
 
 // adoptDeletes records that the marked rows are live in current, so that its deletes need not be read again.
-func (s *survivorSearch) adoptDeletes(current *snapshot.Snapshot) (err error) {
+func (s *search) adoptDeletes(current *snapshot.Snapshot) (err error) {
 	for path, m := range s.marked {
 		if m.File, err = liveFile(current, path); err != nil {
 			return err
@@ -371,7 +370,7 @@ func (s *survivorSearch) adoptDeletes(current *snapshot.Snapshot) (err error) {
 
 // findGoneRows loads the files of subset at a later snapshot, and returns them with the marked rows that are no longer
 // live there. It reads only the delete files that are new.
-func (s *survivorSearch) findGoneRows(ctx context.Context, subset *snapshot.Subset, at *table.Snapshot) (*snapshot.Snapshot, rowSets, error) {
+func (s *search) findGoneRows(ctx context.Context, subset *snapshot.Subset, at *table.Snapshot) (*snapshot.Snapshot, rowSets, error) {
 	current, err := subset.Load(ctx, s.tbl, at)
 	if err != nil {
 		return nil, nil, err
@@ -388,11 +387,11 @@ func (s *survivorSearch) findGoneRows(ctx context.Context, subset *snapshot.Subs
 		if err != nil {
 			return nil, nil, err
 		}
-		f.Applied = addedDeletes(m.Applied, f.Applied)
+		f.Applied = engine.AddedDeletes(m.Applied, f.Applied)
 		files = append(files, f)
 	}
 
-	deleted, err := s.rewriter.auditDeletedRows(ctx, s.auditor, files, nil)
+	deleted, err := s.reader.DeletedRows(ctx, files)
 	for path, rows := range deleted {
 		isUnmarked := func(pos int64) bool { return !s.marked[path].candidates.Contains(pos) }
 		if positions := slices.DeleteFunc(rows.Positions(), isUnmarked); len(positions) > 0 {
@@ -402,22 +401,7 @@ func (s *survivorSearch) findGoneRows(ctx context.Context, subset *snapshot.Subs
 	return current, gone, err
 }
 
-// addedDeletes returns the deletes in after that are not in before.
-func addedDeletes(before, after snapshot.Applied) snapshot.Applied {
-	known := deleteKeys(snapshot.Files(before.Entries()))
-	isKnown := func(e *snapshot.Entry) bool {
-		_, found := slices.BinarySearch(known, deleteKeys([]iceberg.DataFile{e.File})[0])
-		return found
-	}
-	if after.Vector != nil && isKnown(after.Vector) {
-		after.Vector = nil
-	}
-	after.Positional = slices.DeleteFunc(slices.Clone(after.Positional), isKnown)
-	after.Equality = slices.DeleteFunc(slices.Clone(after.Equality), isKnown)
-	return after
-}
-
-// historyPoint is a snapshot, by its index in survivorSearch.line, with the number of marked rows that are gone in it.
+// historyPoint is a snapshot, by its index in search.line, with the number of marked rows that are gone in it.
 type historyPoint struct {
 	index int
 	gone  int64
@@ -425,7 +409,7 @@ type historyPoint struct {
 
 // rejectUpdates finds the snapshots after from and up to to that deleted marked rows, by bisection. A plain delete does
 // what the lost delete should have done. The error wraps ErrUndecidable if a new version of such a row may exist.
-func (s *survivorSearch) rejectUpdates(ctx context.Context, subset *snapshot.Subset, from, to historyPoint) error {
+func (s *search) rejectUpdates(ctx context.Context, subset *snapshot.Subset, from, to historyPoint) error {
 	if from.gone == to.gone {
 		return nil
 	}
