@@ -138,6 +138,40 @@ func TestLimitation_MixedFileFormats(t *testing.T) {
 	require.Equal(t, 3, f.runOnTable("statistics").code)
 }
 
+func TestLimitation_SourceIDZeroIsNotCorrupt(t *testing.T) {
+	t.Parallel()
+	for member, value := range map[string]string{
+		"partition-specs": `[{"spec-id":0,"fields":[{"source-id":0,"field-id":1000,"name":"id","transform":"identity"}]}]`,
+		"sort-orders":     `[{"order-id":1,"fields":[{"source-id":0,"transform":"identity","direction":"asc","null-order":"nulls-first"}]}]`,
+	} {
+		f, tbl := newLimitedTable(t, nil)
+		path := strings.TrimPrefix(tbl.MetadataLocation(), "file://")
+		document, err := os.ReadFile(path)
+		require.NoError(t, err)
+		var meta map[string]json.RawMessage
+		require.NoError(t, json.Unmarshal(document, &meta))
+		meta[member] = json.RawMessage(value)
+		setColumnID := func(id string) {
+			meta["schemas"] = json.RawMessage(`[{"type":"struct","schema-id":0,"fields":[{"id":` + id + `,"name":"id","required":false,"type":"long"}]}]`)
+			document, err := json.Marshal(meta)
+			require.NoError(t, err)
+			writeTextFile(t, path, string(document))
+		}
+
+		setColumnID("0")
+		require.Equal(t, "skipped source-id-zero", f.runEveryStep(0, "--all")["compact"], member)
+		require.Zero(t, f.compactor("check", "--config", f.config, "--all").code, member)
+		for _, command := range []string{"compact", "check", "repair"} {
+			r := f.runOnTable(command)
+			require.NotContains(t, []int{0, 6}, r.code, command+": "+r.stdout+r.stderr)
+			require.Contains(t, r.stdout+r.stderr, "field ID 0", command)
+		}
+
+		setColumnID("1")
+		require.NotZero(t, f.compactor("run", "--config", f.config, "--all").code, "the source column does not exist")
+	}
+}
+
 func TestLimitation_NewerMetadataFile(t *testing.T) {
 	t.Parallel()
 	f, tbl := newLimitedTable(t, nil)

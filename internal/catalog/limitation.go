@@ -14,6 +14,8 @@ func LimitationOf(err error) outcome.Limitation {
 	switch failed := outcome.Of(err).Status == outcome.Failed; {
 	case failed && errors.Is(err, ErrNewerFormatVersion):
 		return outcome.LimitationFormatVersion
+	case failed && errors.Is(err, ErrSourceIDZero):
+		return outcome.LimitationSourceIDZero
 	case failed && errors.Is(err, iceio.ErrIOSchemeNotFound):
 		// Only the location of the metadata file causes this error. A stray path in a manifest does not.
 		return outcome.LimitationFileSystem

@@ -141,6 +141,6 @@ func IsLastingError(err error) bool {
 	return slices.ContainsFunc([]error{
 		icecat.ErrNoSuchTable, icecat.ErrNoSuchNamespace, fs.ErrNotExist,
 		rest.ErrForbidden, fs.ErrPermission,
-		rest.ErrBadRequest, iceberg.ErrNotImplemented, icebergio.ErrIOSchemeNotFound, ErrNewerFormatVersion, table.ErrInvalidMetadata,
+		rest.ErrBadRequest, iceberg.ErrNotImplemented, icebergio.ErrIOSchemeNotFound, ErrNewerFormatVersion, ErrSourceIDZero, table.ErrInvalidMetadata,
 	}, func(target error) bool { return errors.Is(err, target) })
 }

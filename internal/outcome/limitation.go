@@ -19,6 +19,7 @@ const (
 	LimitationListing         Limitation = "listing"            // the catalog or the store does not support listing
 	LimitationFileSystem      Limitation = "file-system"        // the table is on HDFS, for example
 	LimitationFormatVersion   Limitation = "format-version"     // the table format is too new
+	LimitationSourceIDZero    Limitation = "source-id-zero"     // the table is partitioned or sorted by the field ID 0
 	LimitationNoBranch        Limitation = "no-branch"          // the table lacks the selected branch
 	LimitationExternal        Limitation = "externally-managed" // another system manages the table
 	LimitationStagingBranch   Limitation = "staging-branch"     // Flink converts the equality deletes of the branch
@@ -33,7 +34,7 @@ const (
 func Limitations() []Limitation {
 	return []Limitation{
 		LimitationFileFormat, LimitationEncryption, LimitationArchived, LimitationRetiredKey, LimitationGCDisabled, LimitationNessie,
-		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationNoBranch,
+		LimitationDeletesDisabled, LimitationListing, LimitationFileSystem, LimitationFormatVersion, LimitationSourceIDZero, LimitationNoBranch,
 		LimitationExternal, LimitationStagingBranch, LimitationUnpublishedBranch,
 		LimitationUnregisteredCommit, LimitationReplicationLag, LimitationSharedLocation,
 	}

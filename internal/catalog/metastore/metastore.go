@@ -145,7 +145,7 @@ func (t *Tables) readVersion(ctx context.Context, location string) (catalog.Vers
 	}
 	meta, err := metadatajson.Parse(document)
 	if err != nil {
-		return catalog.Version{}, catalog.ExplainFormatVersion(err, document)
+		return catalog.Version{}, catalog.ExplainUnsupported(err, document)
 	}
 	v := catalog.Version{Location: location, Metadata: meta, Bytes: len(document), Document: document}
 	t.versions.Add(v)

@@ -47,7 +47,7 @@ func (b *backend) LoadTable(ctx context.Context, ident table.Identifier) (*table
 		tbl, err = b.loadVersion(withDelegation(ctx, false), ident)
 	}
 	if err != nil {
-		return nil, nil, catalog.ExplainFormatVersion(err, body)
+		return nil, nil, catalog.ExplainUnsupported(err, body)
 	}
 
 	config, err := b.tableStorageConfig(ident, tbl, body)

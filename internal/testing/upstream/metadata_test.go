@@ -62,6 +62,11 @@ func TestMetadata_NewerVersionLooksCorrupt(t *testing.T) {
 	}
 }
 
+func TestMetadata_RejectsSourceIDZero(t *testing.T) {
+	err := new(iceberg.PartitionField).UnmarshalJSON([]byte(`{"source-id":0,"field-id":1000,"name":"p","transform":"identity"}`))
+	require.ErrorContains(t, err, "must be positive")
+}
+
 func TestMetadata_RejectsFieldsOfLaterVersions(t *testing.T) {
 	_, err := table.ParseMetadataString(strings.Replace(document, `"format-version":3`, `"format-version":2`, 1))
 	require.ErrorContains(t, err, "next-row-id")
