@@ -117,12 +117,12 @@ func TestHint_KeepsTheStartOfAWait(t *testing.T) {
 // The table whose last attempt is older goes first. The hint's finished steps must not hide the work of either table.
 func TestHint_KeepsTheOrderOfTables(t *testing.T) {
 	t.Parallel()
-	for _, names := range [][]string{{"a", "b"}, {"b", "a"}} {
+	for _, tc := range []struct{ release, first, second string }{{"0.6.0", "a", "b"}, {"0.6.0", "b", "a"}, {"0.7.0", "a", "b"}, {"0.7.0", "b", "a"}} {
 		f := steptest.New(t, steptest.Options{})
-		first, second := f.Sibling(names[0]), f.Sibling(names[1])
+		first, second := f.Sibling(tc.first), f.Sibling(tc.second)
 		for tbl, age := range map[*steptest.Fixture]time.Duration{first: 2 * time.Hour, second: time.Hour} {
 			tbl.CreateWithFiles(6)
-			writeRecord(tbl, "hint.json", withAge(readFixture(t, "0.6.0/hint-worked.json", nil), age))
+			writeRecord(tbl, "hint.json", withAge(readFixture(t, tc.release+"/hint-worked.json", nil), age))
 		}
 
 		var fileCounts [][]int
