@@ -51,7 +51,7 @@ func TestS3Route_AssumesRole(t *testing.T) {
 		"b-compactor": {"client.role-arn": "b"},
 		"base":        {"s3.role-arn": "a", store.PropSessionToken: "vended"},
 	} {
-		props[propEndpoint] = address
+		props[store.PropEndpoint] = address
 		require.NoError(t, statWithProperties(t, props))
 		require.Contains(t, (<-requests).Header.Get("Authorization"), "Credential="+key+"/")
 	}
@@ -59,10 +59,10 @@ func TestS3Route_AssumesRole(t *testing.T) {
 
 func TestS3Route_UsesProxy(t *testing.T) {
 	address, requests := newAWSRecorder(t)
-	require.NoError(t, statWithProperties(t, map[string]string{propEndpoint: "http://s3.invalid", propProxyURI: address}))
+	require.NoError(t, statWithProperties(t, map[string]string{store.PropEndpoint: "http://s3.invalid", propProxyURI: address}))
 	require.Equal(t, "s3.invalid", (<-requests).Host)
 
-	err := statWithProperties(t, map[string]string{propEndpoint: address, propProxyURI: "u:hunter2@proxy"})
+	err := statWithProperties(t, map[string]string{store.PropEndpoint: address, propProxyURI: "u:hunter2@proxy"})
 	require.ErrorContains(t, err, propProxyURI)
 	require.NotContains(t, err.Error(), "hunter2")
 }

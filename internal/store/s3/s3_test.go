@@ -87,8 +87,8 @@ func TestS3Options_AddressingStyles(t *testing.T) {
 		{o: withEndpoint(customEndpoint, store.StyleAuto), props: map[string]string{propVirtualStyle: "true"}, want: "https://lake.s3.example.com:9000/a/b"},
 		{o: withEndpoint(customEndpoint, store.StyleAuto), props: map[string]string{propPathStyle: "false"}, want: "https://lake.s3.example.com:9000/a/b"},
 		{o: withEndpoint("", store.StyleAuto), props: map[string]string{propPathStyle: "true"}, want: "https://s3.eu-west-1.amazonaws.com/lake/a/b"},
-		{o: withEndpoint("", store.StyleAuto), props: map[string]string{propEndpoint: "http://minio:9000"}, want: "http://minio:9000/lake/a/b"},
-		{o: withEndpoint(customEndpoint, store.StyleAuto), props: map[string]string{propEndpoint: "http://minio:9000"}, want: "https://s3.example.com:9000/lake/a/b"},
+		{o: withEndpoint("", store.StyleAuto), props: map[string]string{store.PropEndpoint: "http://minio:9000"}, want: "http://minio:9000/lake/a/b"},
+		{o: withEndpoint(customEndpoint, store.StyleAuto), props: map[string]string{store.PropEndpoint: "http://minio:9000"}, want: "https://s3.example.com:9000/lake/a/b"},
 	} {
 		require.Equal(t, test.want, newTestBackend(t, test.o, test.props).url(t), "%+v %v", test.o, test.props)
 	}
