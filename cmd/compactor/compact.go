@@ -38,7 +38,7 @@ func rewriteAllFlag() cli.Flag {
 }
 
 func verifyFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "verify", Usage: "also verify row groups that are copied server-side, files that workers have verified, and every file of a conversion"}
+	return &cli.BoolFlag{Name: "verify", Usage: "also read the sources of server-side copies, files that workers have verified, and every file of a conversion"}
 }
 
 const distributedCategory = "Distributed compaction:"

@@ -109,7 +109,7 @@ func (f *fixture) requireServerSideCopy() {
 	for _, q := range f.s3.Requests() {
 		transferred += q.BodyBytes + q.ResponseBytes
 	}
-	require.Less(t, transferred, int64(8<<20), "only the small files and the ends of the large files are transferred")
+	require.Less(t, transferred, f.liveBytes()+8<<20, "only the output, the small files and the ends of the large files are transferred")
 	require.Len(t, tabletest.Files(t, f.load()), 1)
 }
 

@@ -303,28 +303,31 @@ func TestVerify_DownloadsInputsAndOutputsOnce(t *testing.T) {
 	}
 }
 
-func TestVerify_ReadsCopiesOnlyOnRequest(t *testing.T) {
-	t.Parallel()
+// addCopyableFiles creates a table whose row groups the object store copies, with the given number of healthy files of
+// 5 MB. It returns the contents of such a file, and its number of rows.
+func (f *fixture) addCopyableFiles(files int) (raw []byte, rows int64) {
+	f.t.Helper()
+	const count = 25_000
+	f.writeConfig(string(f.mode), "defaults: {compact: {server_side_copy: always}}\n")
 	sc := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "s", Type: iceberg.PrimitiveTypes.String})
-	rows := slices.Repeat([]string{fmt.Sprintf(`{"s":%q}`, strings.Repeat("x", 200))}, 25_000)
+	tbl := f.createWithSchema(sc, iceberg.Properties{"write.parquet.compression-codec": "uncompressed"})
+	raw = encodePlain(f.t, tbl, "none", slices.Repeat([]string{fmt.Sprintf(`{"s":%q}`, strings.Repeat("x", 200))}, count))
+	f.addRawFiles(raw, count, files)
+	return raw, count
+}
 
-	for _, flags := range [][]string{nil, {"--verify"}} {
+func TestVerify_ReadsSourcesOfCopiesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	for sourceReads, flags := range [][]string{nil, {"--verify"}} {
 		f := newFixture(t)
-		f.writeConfig(string(f.mode), "defaults: {compact: {server_side_copy: always}}\n")
-		tbl := f.createWithSchema(sc, iceberg.Properties{"write.parquet.compression-codec": "uncompressed"})
-		f.addRawFiles(encodePlain(t, tbl, "none", rows), int64(len(rows)), 5)
+		f.addCopyableFiles(5)
 		inputs := float64(f.liveBytes())
 
 		r := f.runOnTable("run", flags...)
 		require.Zero(t, r.code, r.stdout+r.stderr)
 		require.Len(t, tabletest.Files(t, f.load()), 1)
-		for _, isInput := range []bool{true, false} {
-			if ratio := float64(f.downloaded("raw-", isInput)) / inputs; flags == nil {
-				assert.Less(t, ratio, 0.2, r.stdout)
-			} else {
-				assert.Greater(t, ratio, 0.99)
-			}
-		}
+		assert.InDelta(t, sourceReads, float64(f.downloaded("raw-", true))/inputs, 0.2, "inputs")
+		assert.InDelta(t, 1, float64(f.downloaded("raw-", false))/inputs, 0.05, "output")
 	}
 }
 

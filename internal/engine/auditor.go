@@ -81,8 +81,7 @@ func (a auditor) open(f snapshot.File, use func(*audit.File, audit.Entry) error)
 // a download of the first megabytes.
 func (a auditor) withFile(df iceberg.DataFile, read func(in io.ReaderAt, size int64) error) error {
 	var storage iceio.IO = a.storage
-	isPartlyRead := df.FileSizeBytes() > maxWholeFetchBytes || len(a.copies[df.FilePath()]) > 0
-	if ranges := a.storage.Ranges(); ranges != nil && isPartlyRead {
+	if ranges := a.storage.Ranges(); ranges != nil && df.FileSizeBytes() > maxWholeFetchBytes {
 		storage = tailOpener{IO: storage, ranges: ranges, size: df.FileSizeBytes()}
 	}
 	return tableio.WithFile(storage, df.FilePath(), read)

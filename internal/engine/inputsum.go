@@ -44,8 +44,9 @@ type inputHasher struct {
 	auditor auditor
 	share   *resourceShare
 	rows    map[string]inputRows // by path
-	// readsCopies makes the hasher download the row groups that the object store copies.
-	readsCopies bool
+	// readsSources makes the hasher download the sources of the row groups that the object store copies. Otherwise
+	// those row groups are read only in the outputs.
+	readsSources bool
 
 	mu     sync.Mutex
 	sum    inputSum
@@ -92,7 +93,7 @@ func (r inputRows) describe(e audit.Entry) audit.Entry {
 // has confirmed.
 func newInputHasher(w *groupWriter, a auditor, deleted map[string]*deletefile.Bitmap) *inputHasher {
 	h := &inputHasher{
-		auditor: a.forGroup(w.group), share: w.share, readsCopies: w.rewriter.opts.Verify, hashed: make(map[rowGroupID]bool),
+		auditor: a.forGroup(w.group), share: w.share, readsSources: w.rewriter.opts.Verify, hashed: make(map[rowGroupID]bool),
 		rows: numberRows(w.group.Files, deleted, !w.isSorted() || w.permutation != nil),
 	}
 	if !w.isSorted() {
@@ -140,7 +141,7 @@ func (r reopeningReader) ReadAt(p []byte, off int64) (n int, err error) {
 // addCopied adds a row group that the object store copies. Its file must still be open.
 func (h *inputHasher) addCopied(ctx context.Context, rg inputRowGroup) error {
 	claims := audit.RowGroup{Source: rg.input.source}
-	if !h.readsCopies {
+	if !h.readsSources {
 		claims.CopiedFrom = rg.File.Path
 	}
 	return h.add(ctx, rg, claims)

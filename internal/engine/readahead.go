@@ -58,13 +58,10 @@ func (r *Rewriter) newRewriteCache(ctx context.Context, tbl *table.Table, groups
 func (r *Rewriter) newVerifyCache(ctx context.Context, tbl *table.Table, results []*Result) *tableio.Cache {
 	var sequences [][]tableio.File
 	for _, res := range results {
-		outputs := outputFiles(*res)
 		if g := res.Group; res.inputs == nil {
 			sequences = append(sequences, equalityDeleteFiles(g), positionDeleteFiles(g), dataFiles(g))
-		} else {
-			outputs = slices.DeleteFunc(outputs, func(f tableio.File) bool { return len(res.inputs.copies[f.FilePath()]) > 0 })
 		}
-		sequences = append(sequences, outputs)
+		sequences = append(sequences, outputFiles(*res))
 	}
 	o := tableio.CacheOptions{Bytes: r.memoryFor(len(results)) / cacheMemoryDivisor, Readers: min(len(results), r.opts.Parallel)}
 	return tableio.NewCache(ctx, tbl.FS, sequences, o)

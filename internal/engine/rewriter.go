@@ -34,7 +34,7 @@ type Options struct {
 	Reserved int64
 	// Parallel is the number of groups rewritten concurrently. Values below 1 mean 1.
 	Parallel int
-	// Verify extends the checks to what they otherwise do not read: row groups that the object store copies, groups that
+	// Verify extends the checks to what they otherwise do not read: the sources of server-side copies, groups that
 	// another process has verified, and all files of a conversion instead of a sample.
 	Verify bool
 	// Progress, when set, is called after each output row group, and while a sort reads its inputs. Calls come from

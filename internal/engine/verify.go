@@ -16,6 +16,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/audit"
+	"compactor/internal/planner"
 )
 
 // Verify checks that the outputs of each result have the same rows as its inputs, with deletes applied, and sets
@@ -24,13 +25,13 @@ import (
 // manifest entry, its statistics, page indexes and Bloom filters, and its sort order. Failed results are ignored.
 //
 // Rewrite has hashed the inputs, so they are read again only after a mismatch, or if another process rewrote them.
-// Unless Options.Verify is set, row groups that the object store has copied are not read. Their ranges and metadata
-// are compared with those of their sources.
+// A row group that the object store has copied is decoded once, in the output, and its range is compared with that of
+// its source. With Options.Verify, the source is downloaded and hashed too.
 //
-// A mismatch can be the fault of an input, because a rewrite moves pages and statistics without decoding them. Verify
-// then rewrites the group again, without the files that are corrupt, and without trusting the statistics that are
-// wrong. That replaces the result, which may get Skipped files or an Err, as from Rewrite. After any other mismatch, the
-// error wraps outcome.ErrIntegrity.
+// A mismatch can be the fault of an input, because a rewrite moves and copies pages and statistics without decoding
+// them. Verify then rewrites the group again, without the files that are corrupt, and without trusting the statistics
+// that are wrong. That replaces the result, which may get Skipped files or an Err, as from Rewrite. After any other
+// mismatch, such as a corrupt copy of a healthy input, the error wraps outcome.ErrIntegrity.
 func (r *Rewriter) Verify(ctx context.Context, tbl *table.Table, results []Result) error {
 	return r.forGroups(len(results)).verifyGroups(ctx, tbl, selectResults(results, isAny))
 }
@@ -79,7 +80,7 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res *Result) erro
 		mismatch := r.compareValues(ctx, a, res, deleted)
 		res.inputs = nil
 		res.Verified = mismatch == nil
-		mayBlameInput := errors.Is(mismatch, outcome.ErrIntegrity) || datafile.IsUnusable(mismatch)
+		mayBlameInput := errors.Is(mismatch, outcome.ErrIntegrity) || datafile.IsUnusable(mismatch) || errors.Is(mismatch, errBufferTooLarge)
 		if !mayBlameInput || res.rewriter == nil {
 			return mismatch
 		}
@@ -102,8 +103,11 @@ func (r *Rewriter) verifyGroup(ctx context.Context, a auditor, res *Result) erro
 // compareValues compares the outputs of res with its inputs and with their own metadata. deleted has the deleted rows
 // of the inputs, as auditDeletedRows returns them, or is nil. After a mismatch, the error wraps outcome.ErrIntegrity.
 func (r *Rewriter) compareValues(ctx context.Context, a auditor, res *Result, deleted map[string]*deletefile.Bitmap) (err error) {
-	// Each side needs memory for one column chunk, which is at most a row group.
+	// Each side needs memory for one column chunk, which is at most a row group. A copied row group keeps its size.
 	outputBytes := max(defaultMaxRowGroupBytes, maxRowGroupBytes(a.tbl.Properties(), res.Group.Target()))
+	for _, df := range res.Outputs {
+		outputBytes = max(outputBytes, planner.LargestRowGroup(df))
+	}
 	if res.permutation != nil && !res.permutation.isReadable() {
 		res.permutation = nil
 		res.inputs = nil

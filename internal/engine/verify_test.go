@@ -244,7 +244,7 @@ func TestVerify_ToleratesWrongClaim(t *testing.T) {
 }
 
 func TestVerify_ReplacesWrongStatisticsOfInput(t *testing.T) {
-	for name, o := range map[string]Options{"moved": {ServerSideCopy: splice.CopyNever}, "copied": {ServerSideCopy: splice.CopyAlways, Verify: true}} {
+	for name, o := range map[string]Options{"moved": {ServerSideCopy: splice.CopyNever}, "copied": {ServerSideCopy: splice.CopyAlways}} {
 		t.Run(name, func(t *testing.T) {
 			e := newMovableTable(t, func(m *parquet.FileMetaData) {
 				m.RowGroups[0].Columns[0].Meta.Statistics.NullCount = new(int64(7))

@@ -85,8 +85,8 @@ type CompactOptions struct {
 	// again, or be skipped.
 	ClaimScope string `key:"defaults.compact.claim_scope"`
 	// Verify extends the checks before each commit, which always compare the values of the new files with those of the
-	// input files. It also reads the row groups that the object store copies server-side and the files that workers have
-	// verified, and checks every file of a conversion of equality deletes instead of a sample.
+	// input files. It also reads the sources of server-side copies and the files that workers have verified,
+	// and checks every file of a conversion of equality deletes instead of a sample.
 	Verify bool
 
 	// The remaining fields distribute the file groups to other processes. The claim is then held only for the commit.

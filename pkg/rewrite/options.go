@@ -40,8 +40,8 @@ type Options struct {
 	// ClusterBy cannot be combined with SortBy.
 	ClusterBy string
 
-	// Verify also downloads and compares the row groups that the object store copies server-side. Without it,
-	// [Result.Check] compares all other values, but only the ranges and the metadata of those row groups.
+	// Verify also downloads the sources of the row groups that the object store copies server-side, and compares their
+	// values with those of the copies. Without it, [Result.Check] decodes only the copies.
 	Verify bool
 	// Parallel is the number of groups that are rewritten concurrently. The default is 1.
 	Parallel int

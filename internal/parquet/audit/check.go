@@ -28,8 +28,8 @@ type Entry struct {
 	// Unchanged, if not nil, has the pages and chunks that a Checksum omits. A Hasher adds to it, and Check looks them
 	// up, for a file without deleted rows. It requires a Numbering without Translate.
 	Unchanged *Unchanged
-	// Copies lists the ranges that the object store has copied into the file, in order. Check does not read the chunks
-	// that Unchanged and Copies show to be copied, and takes their bounds and counts from their sources.
+	// Copies lists the ranges that the object store has copied into the file, in order. A Checksum omits the chunks
+	// that Unchanged and Copies show to be copied. Check still decodes them.
 	Copies []Copy
 }
 
@@ -129,9 +129,7 @@ func (f *File) Check(ctx context.Context, e Entry, sum *Checksum) (_ Report, err
 // which may be nil.
 func (c *fileCheck) checkRowGroup(ctx context.Context, f *File, group int, hasher *rowHasher) error {
 	g := &f.footer.RowGroups[group]
-	if err := hasher.skipCopied(f, g); err != nil {
-		return err
-	}
+	hasher.matchCopied(f, g)
 	if err := f.loadVariants(g, hasher); err != nil {
 		return err
 	}
@@ -141,18 +139,7 @@ func (c *fileCheck) checkRowGroup(ctx context.Context, f *File, group int, hashe
 	}
 	defer release()
 
-	var stored []*node
-	for _, leaf := range f.leaves {
-		if !hasher.isCopied(leaf) {
-			stored = append(stored, leaf)
-			continue
-		}
-		chunk := c.newChunkCheck(f, g, leaf)
-		chunk.summary = hasher.copied[leaf.leaf].summary
-		c.finishChunk(chunk)
-	}
-
-	err = hasher.scanChunks(ctx, f, group, stored, func(leaf *node) error {
+	err = hasher.scanChunks(ctx, f, group, f.leaves, func(leaf *node) error {
 		return c.checkChunk(ctx, f, g, leaf, func(p *page) {
 			order.addPage(leaf, p)
 			if hasher != nil && !hasher.skipMoved(p) {
@@ -166,15 +153,11 @@ func (c *fileCheck) checkRowGroup(ctx context.Context, f *File, group int, hashe
 	return err
 }
 
-func (c *fileCheck) newChunkCheck(f *File, g *rowGroup, leaf *node) *chunkCheck {
-	return f.newChunkCheck(g, leaf, func(structure string) {
-		c.add(Mismatch{Subject: Index, Detail: fmt.Sprintf("%s of column %s", structure, leaf.path), HidesRows: true})
-	})
-}
-
 // checkChunk decodes a chunk, compares it with its metadata, and calls visit for each batch of its pages.
 func (c *fileCheck) checkChunk(ctx context.Context, f *File, g *rowGroup, leaf *node, visit func(*page)) error {
-	chunk := c.newChunkCheck(f, g, leaf)
+	chunk := f.newChunkCheck(g, leaf, func(structure string) {
+		c.add(Mismatch{Subject: Index, Detail: fmt.Sprintf("%s of column %s", structure, leaf.path), HidesRows: true})
+	})
 	if err := chunk.readIndexes(f); err != nil {
 		return leaf.annotate(err)
 	}

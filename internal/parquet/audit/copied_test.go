@@ -12,7 +12,7 @@ import (
 	"compactor/internal/testing/rewritetest"
 )
 
-// A file stands in for its own copy. Any difference must either show as a mismatch, or make Check hash the values,
+// A file stands in for its own copy. Any difference must either show as an error or a mismatch, or make Check hash the values,
 // which the checksum of the source lacks.
 func TestCheck_ComparesCopyWithSource(t *testing.T) {
 	sc := pairSchema(t, iceberg.PrimitiveTypes.Int64)
@@ -34,7 +34,7 @@ func TestCheck_ComparesCopyWithSource(t *testing.T) {
 		"encodings":       func(_ *Copy, chunks []columnChunk) { chunks[0].Meta.Encodings = nil },
 		"bounds":          func(_ *Copy, chunks []columnChunk) { chunks[0].Meta.Statistics.Max = chunks[0].Meta.Statistics.Min },
 		"null count":      func(_ *Copy, chunks []columnChunk) { chunks[0].Meta.Statistics.Nulls.V++ },
-		"NaN count":       func(_ *Copy, chunks []columnChunk) { chunks[0].Meta.Statistics.NaNs.Valid = true },
+		"corrupt page":    func(*Copy, []columnChunk) {},
 		"Bloom filter":    func(_ *Copy, chunks []columnChunk) { chunks[0].Meta.BloomOffset = 4 },
 		"offset index": func(_ *Copy, chunks []columnChunk) {
 			chunks[0].OffsetIndexOffset, chunks[0].OffsetIndexLength = chunks[1].OffsetIndexOffset, chunks[1].OffsetIndexLength
@@ -55,6 +55,9 @@ func TestCheck_ComparesCopyWithSource(t *testing.T) {
 			e.Copies = []Copy{{Path: "source", Length: output.Size()}}
 			if edit != nil {
 				edit(&e.Copies[0], output.footer.RowGroups[0].Columns)
+			}
+			if name == "corrupt page" {
+				clear(output.tail.Data[output.footer.RowGroups[0].Columns[1].Meta.start():][:8])
 			}
 			var got Checksum
 			report, err := output.Check(t.Context(), e, &got)

@@ -33,6 +33,7 @@ type columnHasher struct {
 	// inherit, if not nil, replaces the null of a row lineage column.
 	inherit func(pos int64) int64
 
+	isCopied   bool     // the field is a variant that is decoded, but left out of the checksum
 	window     *window  // nil unless the rows are hashed in windows
 	firstRow   int64    // position of the row at index 0 of the lane
 	row        int      // the last that has received an entry

@@ -114,9 +114,8 @@ type rowHasher struct {
 
 	// The remaining fields belong to one row group.
 
-	firstRow, firstNumber int64          // its position, and the number of its first row if there is a Numbering
-	copied                []*copiedChunk // by leaf; nil for a chunk that is read
-	window                *window        // nil if all rows are hashed at once
+	firstRow, firstNumber int64   // its position, and the number of its first row if there is a Numbering
+	window                *window // nil if all rows are hashed at once
 	releases              []func()
 }
 

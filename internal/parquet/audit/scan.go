@@ -40,12 +40,10 @@ func (f *File) hashRowGroup(ctx context.Context, group int, hasher *rowHasher, c
 		skips = func(p *page) int { return hasher.recordMoved(p, claims) }
 	}
 	if hasher.entry.Unchanged != nil && claims.CopiedFrom != "" {
-		if err := hasher.recordCopied(f, g, claims.CopiedFrom); err != nil {
-			return err
-		}
+		hasher.recordCopied(f, g, claims.CopiedFrom)
 	}
 
-	leaves := slices.DeleteFunc(slices.Clone(f.leaves), func(leaf *node) bool { return !hasher.needs(leaf) || hasher.isCopied(leaf) })
+	leaves := slices.DeleteFunc(slices.Clone(f.leaves), func(leaf *node) bool { return !hasher.needs(leaf) })
 	return hasher.scanChunks(ctx, f, group, leaves, func(leaf *node) error {
 		return f.forEachPage(ctx, g, leaf, skips, func(p *page) { hasher.addPage(leaf, p) })
 	})
@@ -77,9 +75,7 @@ func (h *rowHasher) scanChunks(ctx context.Context, f *File, group int, leaves [
 		})
 	}
 	for _, c := range h.variants {
-		if !h.isCopied(c.stored) {
-			tasks = append(tasks, func() error { return c.stored.annotate(f.hashVariants(ctx, g, c)) })
-		}
+		tasks = append(tasks, func() error { return c.stored.annotate(f.hashVariants(ctx, g, c)) })
 	}
 
 	if h.window != nil {
@@ -115,8 +111,7 @@ func (f *File) loadVariants(g *rowGroup, hasher *rowHasher) error {
 		return nil
 	}
 	for _, c := range hasher.variants {
-		leaves := slices.DeleteFunc(slices.Clone(f.leaves[c.stored.leaf:][:c.stored.leaves]), hasher.isCopied)
-		err := f.forEachChunk(g, leaves, func(leaf *node) error {
+		err := f.forEachChunk(g, f.leaves[c.stored.leaf:][:c.stored.leaves], func(leaf *node) error {
 			m := &g.Columns[leaf.leaf].Meta
 			if !f.contains(m.start(), m.Size) {
 				return nil // Decoding reports it.

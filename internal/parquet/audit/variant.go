@@ -37,7 +37,9 @@ func (f *File) hashVariants(ctx context.Context, g *rowGroup, c *columnHasher) e
 	for entries := r.cursor(metadata); entries.page != nil && ctx.Err() == nil; {
 		c.makeRoom(1)
 		if entries.def < group.def {
-			c.addNull(entries.rep, entries.def)
+			if !c.isCopied {
+				c.addNull(entries.rep, entries.def)
+			}
 			if err := r.skip(group); err != nil {
 				return err
 			}
@@ -49,7 +51,9 @@ func (f *File) hashVariants(ctx context.Context, g *rowGroup, c *columnHasher) e
 		if err != nil {
 			return err
 		}
-		c.add(entries.rep, mix(hash^c.salt))
+		if !c.isCopied {
+			c.add(entries.rep, mix(hash^c.salt))
+		}
 		if err := entries.advance(); err != nil {
 			return err
 		}

@@ -192,16 +192,24 @@ var rewriteGuards = []guard{
 	{
 		name:        "a copied chunk has the range and the metadata of its source",
 		file:        "internal/parquet/audit/copied.go",
-		snippet:     "return c.digest == source.digest && hasPages && hasBloom && hasIndexes",
-		replacement: "return true || (hasPages && hasBloom && hasIndexes)",
+		snippet:     "return c.digest == source.digest && isInRange && hasSameBytes",
+		replacement: "return true || (isInRange && hasSameBytes)",
 		test:        "TestCheck_ComparesCopyWithSource",
 	},
 	{
-		name:        "run --verify reads the row groups that are copied",
+		name:        "a copied chunk is decoded in the output",
+		file:        "internal/parquet/audit/check.go",
+		snippet:     "hasher.scanChunks(ctx, f, group, f.leaves,",
+		replacement: "hasher.scanChunks(ctx, f, group, slices.DeleteFunc(slices.Clone(f.leaves), func(n *node) bool { return hasher != nil && !hasher.needs(n) }),",
+		test:        "TestVerify_SkipsInputWithCorruptCopiedPage",
+		pkg:         "internal/engine",
+	},
+	{
+		name:        "run --verify reads the sources of copies",
 		file:        "pkg/maintenance/step.go",
 		snippet:     "compactOp{Verify: o.Verify}",
 		replacement: "compactOp{}",
-		test:        "TestVerify_ReadsCopiesOnlyOnRequest",
+		test:        "TestVerify_ReadsSourcesOfCopiesOnlyOnRequest",
 		pkg:         "cmd/compactor",
 	},
 	{
