@@ -331,6 +331,36 @@ func TestVerify_ReadsSourcesOfCopiesOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// Four files are fewer than a group needs, but they are merged. Otherwise every run would fail on the fifth.
+func TestVerify_MergesOthersThanCorruptFile(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{
+		"copied":                  nil,
+		"copied outside of claim": {"--claim-scope", "commit"},
+		"downloaded":              {"--server-side-copy", "never"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			raw, rows := f.addCopyableFiles(4)
+			f.addRawFiles(bytes.Replace(raw, []byte("x\xc8\x00\x00\x00x"), []byte("x\xff\xff\xff\x7fx"), 1), rows, 1)
+			corrupt := f.load().Location() + "/data/raw-1-0.parquet"
+
+			r := f.compact(flags...)
+			require.Equal(t, 3, r.code, r.stdout+r.stderr)
+			require.Contains(t, r.stdout, "file "+corrupt)
+			require.Contains(t, r.stdout, "corrupt Parquet data")
+			files := tabletest.Files(t, f.load())
+			require.Len(t, files, 2)
+			require.Contains(t, files, corrupt)
+			require.Equal(t, fmt.Sprint(5*rows), f.load().CurrentSnapshot().Summary.Properties["total-records"])
+
+			r = f.compact(flags...)
+			require.Zero(t, r.code, r.stdout+r.stderr)
+			require.ElementsMatch(t, files, tabletest.Files(t, f.load()))
+		})
+	}
+}
+
 func TestWork_VerifiesItsOutputs(t *testing.T) {
 	t.Parallel()
 	f, tasks := newTaskFixture(t)

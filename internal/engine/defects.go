@@ -107,6 +107,7 @@ func (res *Result) startOver(ctx context.Context, tbl *table.Table, found defect
 	}
 
 	next := Result{Group: res.Group, Skipped: res.Skipped, untrusted: found.untrusted, rewriter: res.rewriter, files: res.files, cache: res.cache}
+	next.hasHiddenDefect = res.hasHiddenDefect || len(found.unusable) > 0
 	maps.Copy(next.untrusted, res.untrusted)
 	for path := range found.untrusted {
 		res.rewriter.opts.Logger.Warn().Str("group", res.Group.ID).Str("file", path).

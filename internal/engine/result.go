@@ -48,6 +48,10 @@ type Result struct {
 	inputs *inputSum
 	// isCounted is set once this process has checked the row counts.
 	isCounted bool
+	// hasHiddenDefect is set once a file was skipped for a defect that only its pages show. The remaining files are then
+	// merged even if they are fewer than the planner requires. Otherwise every run would repeat the rewrite to find the
+	// defect again, and discard it.
+	hasHiddenDefect bool
 	// untrusted has the paths of the inputs whose pages and statistics must not be moved, because Verify has found them
 	// to be inconsistent.
 	untrusted map[string]bool

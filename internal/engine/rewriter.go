@@ -15,6 +15,8 @@ import (
 	"compactor/internal/engine/datafile"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/audit"
 	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/schema"
@@ -293,8 +295,8 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 }
 
 // skipUnusable moves the files that cannot be rewritten from res.Group to res.Skipped, after an attempt has failed with
-// cause. Skipped files keep their deletes. It returns nil if another attempt is worthwhile, because the planner would
-// have selected the remaining files on their own. If no file is to blame, it returns cause.
+// cause. Skipped files keep their deletes. It returns nil if another attempt is worthwhile, as Result.skip
+// decides. If no file is to blame, it returns cause.
 func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *Result, cause error) error {
 	skipped, err := r.findAffected(ctx, src, res, cause)
 	if err != nil {
@@ -310,8 +312,8 @@ func (r *Rewriter) skipUnusable(ctx context.Context, src datafile.Source, res *R
 	return res.skip(skipped)
 }
 
-// skip moves files from res.Group to res.Skipped. It returns an error that wraps datafile.ErrUnsupported if the planner
-// would not have selected the remaining files.
+// skip moves files from res.Group to res.Skipped. It returns an error that wraps datafile.ErrUnsupported if the
+// remaining files are not worth rewriting.
 func (res *Result) skip(skipped []SkippedFile) error {
 	var worthwhile bool
 	res.Skipped = append(res.Skipped, skipped...)
@@ -320,7 +322,14 @@ func (res *Result) skip(skipped []SkippedFile) error {
 		res.encryption.Drop(func(path string) bool { return isSkipped[path] })
 	}
 	res.Group, worthwhile = res.Group.WithFiles(withoutSkipped(res.Group.Files, skipped))
-	if res.countInputs(); !worthwhile {
+	res.countInputs()
+
+	if !worthwhile && res.hasHiddenDefect {
+		remainder := res.Group
+		remainder.IsRemainder = true
+		_, worthwhile = remainder.WithFiles(remainder.Files)
+	}
+	if !worthwhile {
 		return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("data file %s: %w", skipped[0].File.FilePath(), skipped[0].Err))
 	}
 	return nil
@@ -342,7 +351,12 @@ func (r *Rewriter) findAffected(ctx context.Context, src datafile.Source, res *R
 	}
 
 	skipped, err := findUnusable(ctx, src, res.Group.Files, decodeWithin)
-	return append(skipped, affectedBy(cause, withoutSkipped(res.Group.Files, skipped))...), err
+	hidden := affectedBy(cause, withoutSkipped(res.Group.Files, skipped))
+	isCorrupt := errors.Is(cause, parquet.ErrCorrupt) || errors.Is(cause, parquet.ErrChecksum) || errors.Is(cause, audit.ErrCorrupt)
+	if isCorrupt && len(hidden) > 0 {
+		res.hasHiddenDefect = true
+	}
+	return append(skipped, hidden...), err
 }
 
 func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) {

@@ -15,6 +15,7 @@ import (
 
 	"compactor/internal/testing/localtable"
 	"compactor/internal/testing/oracle"
+	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
 	"compactor/pkg/rewrite"
 )
@@ -35,6 +36,27 @@ func compact(t *testing.T, e *localtable.Table) string {
 	require.NoError(t, err)
 	require.Equal(t, "1", meta.CurrentSnapshot().Summary.Properties["total-data-files"])
 	return strings.TrimPrefix(result.Groups()[0].Outputs[0].FilePath(), "file://")
+}
+
+func TestCheck_SkipsCorruptSourceOfCopy(t *testing.T) {
+	f := steptest.New(t, steptest.Options{})
+	corrupt := tabletest.Files(t, f.CreateWithFiles(5))[0]
+	f.CommitUpdates(table.NewSetPropertiesUpdate(iceberg.Properties{"compactor.compact.server-side-copy": "always"}))
+	path := strings.TrimPrefix(corrupt, "file://")
+	raw, err := os.ReadFile(path)
+	require.NoError(t, err)
+	copy(raw[len("PAR1"):], "junk")
+	require.NoError(t, os.WriteFile(path, raw, 0o600))
+
+	result := rewriteTable(t, f.Load(), rewrite.Options{})
+	require.Empty(t, result.Groups()[0].Skipped, "the rewrite does not read the pages that it copies")
+	require.NoError(t, result.Check(t.Context()))
+	require.Len(t, result.Groups()[0].Skipped, 1)
+	commit, err := result.Stage(t.Context(), nil)
+	require.NoError(t, err)
+
+	f.CommitUpdates(commit.Updates...)
+	require.ElementsMatch(t, []string{corrupt, result.Groups()[0].Outputs[0].FilePath()}, tabletest.Files(t, f.Load()))
 }
 
 // replaceInMetadata edits the metadata files, and the headers of the manifests.

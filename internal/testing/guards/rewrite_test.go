@@ -205,6 +205,14 @@ var rewriteGuards = []guard{
 		pkg:         "internal/engine",
 	},
 	{
+		name:        "a corrupt page does not keep the other files from being merged",
+		file:        "internal/engine/rewriter.go",
+		snippet:     "if !worthwhile && res.hasHiddenDefect {",
+		replacement: "if false {",
+		test:        "TestVerify_MergesOthersThanCorruptFile",
+		pkg:         "cmd/compactor",
+	},
+	{
 		name:        "run --verify reads the sources of copies",
 		file:        "pkg/maintenance/step.go",
 		snippet:     "compactOp{Verify: o.Verify}",
