@@ -9,9 +9,9 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/iceberg/property"
 	"compactor/internal/outcome"
 	"compactor/internal/parquet"
 	"compactor/internal/parquet/audit"
@@ -25,14 +25,11 @@ import (
 // count of such a file.
 func newCopyableTable(t *testing.T) (e *fixture, raw []byte, rows int64) {
 	t.Helper()
-	e = newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, withoutDictionaries())
+	e = newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	raw, rows = movableFile(t, compress.Codecs.Zstd, true)
 
 	// Only a file that has the table's codec in all columns can be copied.
 	e.addRawFile(raw, rows)
-	e.Commit(func(tx *table.Transaction) {
-		require.NoError(t, tx.SetProperties(iceberg.Properties{property.DictEnabledKey: "true"}))
-	})
 	path := e.compact(planner.Options{RewriteAll: true}, Options{}).results[0].Outputs[0].FilePath()
 	raw, err := os.ReadFile(strings.TrimPrefix(path, "file://"))
 	require.NoError(t, err)
@@ -126,4 +123,17 @@ func TestVerify_RejectsCorruptCopyOfHealthyInput(t *testing.T) {
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
 	require.False(t, results[0].Verified)
 	require.Empty(t, results[0].Skipped)
+}
+
+func TestVerify_MatchesCopiedVariantsWithoutTheirSources(t *testing.T) {
+	e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.appendVariants(`{"a":1}`, `[2,"x"]`)
+	e.compact(planner.Options{RewriteAll: true}, Options{}) // Adds the row lineage columns.
+
+	var log bytes.Buffer
+	o := Options{ServerSideCopy: splice.CopyAlways, Logger: zerolog.New(&log)}
+	res := rewriteWith(t, withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), o)[0]
+	require.True(t, res.Verified)
+	require.Positive(t, res.Pages.BytesCopied, res.NotCopied)
+	require.NotContains(t, log.String(), "reading the inputs again")
 }
