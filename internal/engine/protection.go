@@ -72,6 +72,13 @@ func (res *Result) reviewEncryption(ctx context.Context, tbl *table.Table, cause
 	if cause != nil && !isWriteDenied && !errors.Is(cause, store.ErrEncryptionChanged) {
 		return false, cause
 	}
+
+	// Only a store.FS chooses the encryption of the outputs, so another FileIO leaves nothing to confirm.
+	if files, err := tbl.FS(ctx); err == nil && cause == nil {
+		if _, isOwn := files.(*store.FS); !isOwn {
+			return false, nil
+		}
+	}
 	storage, err := tableio.Open(ctx, tbl)
 	if err != nil {
 		return false, cmp.Or(cause, err)
