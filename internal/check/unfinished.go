@@ -59,11 +59,25 @@ func selectBroken(meta table.Metadata, d Damage, mustExpire func(*table.Snapshot
 	unreadable := history.IDSet(d.Unreadable)
 	selected := history.IDSet(d.Unreadable)
 	keep := map[int64]bool{}
+	type position struct {
+		id             int64
+		isBeforeRepair bool
+	}
+	passed := map[position]bool{}
 	for name, ref := range meta.Refs() {
 		isBeforeRepair := false
 		for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
+			// Refs that share their history would all find the same in it.
+			mayExpire := s.SnapshotID != ref.SnapshotID && !slices.Contains(d.BrokenBranches, name)
+			if at := (position{s.SnapshotID, isBeforeRepair}); mayExpire {
+				if passed[at] {
+					break
+				}
+				passed[at] = true
+			}
+
 			isBroken := unreadable[s.SnapshotID] || (isBeforeRepair && mustExpire(s))
-			if isBroken && s.SnapshotID != ref.SnapshotID && !slices.Contains(d.BrokenBranches, name) {
+			if isBroken && mayExpire {
 				selected[s.SnapshotID] = true
 				break
 			}

@@ -209,7 +209,7 @@ func (t Target) MainNeglected() string {
 	state := "does not exist"
 	otherRemedy := "also schedule " + t.Runner.Commands.On("run", t.Name) + " --branch main"
 	head := branch.CurrentSnapshot()
-	switch _, containsMain := history.AheadOfMain(main.Metadata(), head); {
+	switch _, containsMain := history.NewMainline(main.Metadata()).Ahead(head); {
 	case head == nil:
 	case !containsMain:
 		state = "can no longer be published, because main has other commits or the snapshots between them have expired"

@@ -33,9 +33,8 @@ type foundBookmark struct {
 func (h branchHistory) jobBookmarks() (found []foundBookmark) {
 	seen := map[streamID]bool{}
 	for depth, s := range h.chain {
-		summary := history.Summary(s).Properties
-		for key := range summary {
-			if job, isJob := jobOf(summary, key); isJob && !seen[job] {
+		for key, job := range h.summaries.of(s).jobs {
+			if !seen[job] {
 				seen[job] = true
 				found = append(found, foundBookmark{streamID: job, key: key, holder: s, depth: depth, lastCommit: bookmark.LastCommit(s, key)})
 			}

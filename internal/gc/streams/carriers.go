@@ -73,7 +73,7 @@ type CarryPlan struct {
 //
 // A carrier expires like any other snapshot, and is then replaced by the same rules.
 func (b Branches) PlanCarriers(meta table.Metadata, expiring map[int64]bool, o CarryOptions, now time.Time) CarryPlan {
-	p := carryPlanner{meta: meta, branches: b, expiring: expiring, opts: o, now: now, isOnMain: history.IDSet(history.IDs(history.Current(meta)))}
+	p := carryPlanner{meta: meta, branches: b, expiring: expiring, opts: o, now: now}
 	plan := CarryPlan{Retained: map[int64]bool{}}
 	for _, h := range b {
 		endangered := p.endangered(h)
@@ -134,36 +134,27 @@ type carryPlanner struct {
 	expiring map[int64]bool
 	opts     CarryOptions
 	now      time.Time
-	isOnMain map[int64]bool // the head of main and its ancestors
 }
 
 // endangered returns the bookmarks of a branch that the expiration would cut off from its head, newest first.
 func (p carryPlanner) endangered(h branchHistory) []foundBookmark {
+	// The history that a branch shares with main is main's concern, unless the branch is to become main. A backup branch
+	// would otherwise retain the history of main forever.
+	inheritsMain := h.containsMain && (len(h.ahead) > 0 || h.name == table.MainBranch || h.name == p.opts.MaintainedBranch)
+	if !inheritsMain {
+		h.chain = h.chain[:h.own]
+	}
+
 	gap := slices.IndexFunc(h.chain, func(s *table.Snapshot) bool { return p.expiring[s.SnapshotID] })
 	if gap < 0 {
 		return nil
 	}
 
-	// The history that a branch shares with main is main's concern, unless the branch is to become main. A backup branch
-	// would otherwise retain the history of main forever.
-	ahead, containsMain := p.aheadOfMain(h)
-	inheritsMain := containsMain && (len(ahead) > 0 || h.name == table.MainBranch || h.name == p.opts.MaintainedBranch)
-
 	keys := p.opts.Keys
 	keys.Named = slices.Concat(keys.Named, bookmark.KeysOf(p.meta.Properties()).Named)
-	found := slices.DeleteFunc(slices.Concat(h.recentJobBookmarks(), h.keyBookmarks(keys)), func(f foundBookmark) bool {
-		return f.depth < gap || (p.isOnMain[f.holder.SnapshotID] && !inheritsMain)
-	})
+	found := slices.DeleteFunc(slices.Concat(h.recentJobBookmarks(), h.keyBookmarks(keys)), func(f foundBookmark) bool { return f.depth < gap })
 	slices.SortFunc(found, compareDepth)
 	return found
-}
-
-// aheadOfMain is history.AheadOfMain for the head of a branch.
-func (p carryPlanner) aheadOfMain(h branchHistory) (ahead []*table.Snapshot, containsMain bool) {
-	if len(h.chain) == 0 {
-		return nil, false
-	}
-	return history.AheadOfMain(p.meta, h.chain[0])
 }
 
 // mayCommit reports whether a carrier may be added to a branch.
@@ -178,14 +169,14 @@ func (p carryPlanner) mayCommit(h branchHistory) bool {
 		return true
 	}
 
-	if ahead, _ := p.aheadOfMain(h); len(ahead) > 0 {
-		isAbandoned := p.expiring[ahead[0].SnapshotID] && p.now.Sub(time.UnixMilli(ahead[0].TimestampMs)) > history.MaxJobDuration
+	if len(h.ahead) > 0 {
+		isAbandoned := p.expiring[h.ahead[0].SnapshotID] && p.now.Sub(time.UnixMilli(h.ahead[0].TimestampMs)) > history.MaxJobDuration
 		if !isAbandoned {
 			return false
 		}
 	}
-	return slices.ContainsFunc(h.chain, func(s *table.Snapshot) bool {
-		return isForeign(s) && !p.isOnMain[s.SnapshotID] && p.now.Sub(time.UnixMilli(s.TimestampMs)) < DefaultMaxAge
+	return slices.ContainsFunc(h.chain[:h.own], func(s *table.Snapshot) bool {
+		return isForeign(s) && p.now.Sub(time.UnixMilli(s.TimestampMs)) < DefaultMaxAge
 	})
 }
 
@@ -194,9 +185,8 @@ func (p carryPlanner) mayCommit(h branchHistory) bool {
 // grow.
 func (p carryPlanner) awaitsPublish() bool {
 	for _, h := range p.branches {
-		ahead, containsMain := p.aheadOfMain(h)
 		isMaintained := h.name == p.opts.MaintainedBranch && h.name != table.MainBranch
-		if len(ahead) > 0 || (containsMain && isMaintained) {
+		if len(h.ahead) > 0 || (h.containsMain && isMaintained) {
 			return true
 		}
 	}

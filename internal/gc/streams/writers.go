@@ -9,7 +9,6 @@
 package streams
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -69,6 +68,13 @@ type branchHistory struct {
 	name string
 	// chain holds the branch's head and its ancestors, newest first.
 	chain []*table.Snapshot
+	// own is the number of snapshots at the start of chain that main lacks.
+	own int
+	// ahead and containsMain are the results of history.Mainline.Ahead for the head.
+	ahead        []*table.Snapshot
+	containsMain bool
+	// summaries is shared by all branches of a table.
+	summaries *summaryCache
 	// writers holds the streaming writers that have committed to the branch, most recently active first. They are
 	// followed by the ConvertEqualityDeletes tasks of Flink that read the branch.
 	writers []*streamWriter
@@ -78,74 +84,63 @@ type branchHistory struct {
 // are the summary keys that the operator has declared not to be bookmarks.
 func branchHistories(meta table.Metadata, harmlessKeys ...string) []branchHistory {
 	var histories []branchHistory
+	main := history.NewMainline(meta)
+	summaries := &summaryCache{harmlessKeys: harmlessKeys, byID: map[int64]*writerKeys{}}
 	refs := maps.Collect(meta.Refs())
 	for _, branch := range slices.Sorted(maps.Keys(refs)) {
 		if refs[branch].SnapshotRefType != table.BranchRef {
 			continue
 		}
 
-		chain := slices.Collect(history.Ancestry(meta, meta.SnapshotByID(refs[branch].SnapshotID)))
-		histories = append(histories, branchHistory{name: branch, chain: chain, writers: streamWriters(chain, harmlessKeys)})
+		head := meta.SnapshotByID(refs[branch].SnapshotID)
+		own, shared := main.Split(head)
+		h := branchHistory{name: branch, chain: shared, own: len(own), summaries: summaries}
+		if len(own) > 0 {
+			h.chain = slices.Concat(own, shared)
+		}
+		h.ahead, h.containsMain = main.Ahead(head)
+		h.writers = h.streamWriters()
+		histories = append(histories, h)
 	}
 	addConverterSources(histories)
 	return histories
 }
 
-// streamWriters returns the streaming writers that have committed the snapshots in chain, most recently active first.
-// chain is the ancestry of a branch, head first. harmlessKeys are the summary keys that the operator has declared not
-// to be bookmarks.
-func streamWriters(chain []*table.Snapshot, harmlessKeys []string) []*streamWriter {
+// streamWriters returns the streaming writers that have committed to the branch, most recently active first. All unknown
+// keys of a summary together count as one unknown writer, but only the newest snapshot with a key matters.
+func (h branchHistory) streamWriters() []*streamWriter {
 	var writers []*streamWriter
 	byID := map[streamID]*streamWriter{}
-	seenKeys := map[string]bool{}
-	for depth, s := range chain {
-		for _, id := range streamIDs(s, harmlessKeys, seenKeys) {
-			if byID[id] == nil {
-				byID[id] = &streamWriter{streamID: id, last: s}
-				writers = append(writers, byID[id])
-			}
-			byID[id].depths = append(byID[id].depths, depth)
+	add := func(id streamID, depth int) {
+		if byID[id] == nil {
+			byID[id] = &streamWriter{streamID: id, last: h.chain[depth]}
+			writers = append(writers, byID[id])
 		}
-	}
-	return writers
-}
-
-// streamIDs returns the streaming writers that have committed s, judging by its summary. All keys that are neither known
-// nor in harmlessKeys together count as one unknown writer. Copies of bookmarks do not count, or each of compactor's
-// commits would extend the protection.
-//
-// Only the newest snapshot with an unknown key matters. streamIDs therefore ignores the unknown keys in seenKeys, and
-// adds the others to it. Call it for the snapshots of a branch from the head backward.
-func streamIDs(s *table.Snapshot, harmlessKeys []string, seenKeys map[string]bool) []streamID {
-	if s.Summary == nil {
-		return nil
+		byID[id].depths = append(byID[id].depths, depth)
 	}
 
-	var ids []streamID
-	var unknown []string
-	summary := s.Summary.Properties
-	isCopy := writer.CopiesOf(s)
-	for key := range summary {
-		switch job, isJob := jobOf(summary, key); {
-		case isCopy(key):
-			// A writer that searches the history keeps its own snapshot, because the copy can expire sooner.
-			seenKeys[key] = seenKeys[key] || writer.RoleOf(key).IsReadFromNewest()
-		case isJob:
-			ids = append(ids, job)
-		case key == converterKey:
-			ids = append(ids, streamID{engine: result.StreamConverter, name: key})
-		case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:
-			unknown = append(unknown, key)
+	seenKeys := map[string]bool{}
+	for depth, s := range h.chain {
+		keys := h.summaries.of(s)
+		for _, id := range keys.committers {
+			add(id, depth)
+		}
+
+		var unknown []string
+		for _, key := range keys.unknown {
+			if !seenKeys[key] {
+				unknown = append(unknown, key)
+			}
+			seenKeys[key] = true
+		}
+		if len(unknown) > 0 {
+			add(streamID{engine: result.StreamUnknown, name: strings.Join(unknown, keySeparator)}, depth)
+		}
+		for _, key := range keys.sufficientCopies {
 			seenKeys[key] = true
 		}
 	}
-
-	if len(unknown) > 0 {
-		slices.Sort(unknown)
-		ids = append(ids, streamID{engine: result.StreamUnknown, name: strings.Join(unknown, keySeparator)})
-	}
-	slices.SortFunc(ids, func(a, b streamID) int { return cmp.Or(cmp.Compare(a.engine, b.engine), cmp.Compare(a.name, b.name)) })
-	return ids
+	return writers
 }
 
 // jobOf returns the Flink, Kafka Connect or Spark job that records its progress under one key of a summary. It reports

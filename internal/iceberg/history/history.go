@@ -38,20 +38,6 @@ func Current(meta table.Metadata) (snapshots []table.Snapshot) {
 	return snapshots
 }
 
-// AheadOfMain returns the snapshots that lead from the current snapshot to head, oldest first. It reports false if the current
-// snapshot is neither head nor one of its retained ancestors, so that main cannot be fast-forwarded to head.
-func AheadOfMain(meta table.Metadata, head *table.Snapshot) (ahead []*table.Snapshot, containsMain bool) {
-	main := meta.CurrentSnapshot()
-	for s := range Ancestry(meta, head) {
-		if main != nil && s.SnapshotID == main.SnapshotID {
-			slices.Reverse(ahead)
-			return ahead, true
-		}
-		ahead = append(ahead, s)
-	}
-	return nil, false
-}
-
 // longHistory is the number of snapshots above which reading all of them takes over a hundred requests.
 const longHistory = 50
 

@@ -144,6 +144,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	// Remove the refs that are too old. Every other ref retains its snapshot, and a branch also its recent history.
 	var plan expirationPlan
 	r := newRetention()
+	main := history.NewMainline(meta)
 	overdue := overdueSnapshots(meta, o, now)
 	plan.overdue = new(len(overdue))
 	keptByRefs := map[int64]bool{}
@@ -162,10 +163,11 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		}
 
 		own := newRetention()
+		own.reachable = r.reachable
 		own.keep[head.SnapshotID] = true
 		if ref.SnapshotRefType == table.BranchRef {
 			own.addBranch(meta, ref, o, now)
-			own.addUnpublished(meta, head)
+			own.addUnpublished(meta, main, head)
 		}
 		r.add(own)
 
@@ -228,11 +230,10 @@ func newRetention() retention {
 	return retention{keep: map[int64]bool{}, formerHeads: map[int64]bool{}, reachable: map[int64]bool{}}
 }
 
-// add adds the snapshots of other to r.
+// add adds the snapshots that other keeps to r.
 func (r retention) add(other retention) {
 	maps.Copy(r.keep, other.keep)
 	maps.Copy(r.formerHeads, other.formerHeads)
-	maps.Copy(r.reachable, other.reachable)
 }
 
 // overdueSnapshots returns the IDs of the snapshots that would expire if the table had only main, without retention
@@ -267,11 +268,14 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 	keeping := true
 	recentlyHead := false
 	for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
-		r.reachable[s.SnapshotID] = true
-
 		// The retained snapshots are contiguous: once a snapshot expires, so do its ancestors.
 		isSpecified := kept < minSnapshots || ageMillis(*s, now) <= maxAge
 		keeping = keeping && (isSpecified || recentlyHead)
+		if !keeping && r.reachable[s.SnapshotID] {
+			return // Another branch has reached all ancestors too.
+		}
+
+		r.reachable[s.SnapshotID] = true
 		if keeping {
 			r.keep[s.SnapshotID] = true
 		}
@@ -293,11 +297,11 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 // commits that directly follow the head of main, up to the first commit of another writer. Publishing fast-forwards
 // main, which needs every snapshot since the head of main, however long the job pauses. It does nothing unless the
 // table enables write-audit-publish.
-func (r retention) addUnpublished(meta table.Metadata, head *table.Snapshot) {
+func (r retention) addUnpublished(meta table.Metadata, main history.Mainline, head *table.Snapshot) {
 	if !property.Bool(meta.Properties(), property.WAPEnabledKey, false) {
 		return
 	}
-	ahead, _ := history.AheadOfMain(meta, head)
+	ahead, _ := main.Ahead(head)
 	for _, s := range ahead {
 		if history.StepOf(s) == "" {
 			return

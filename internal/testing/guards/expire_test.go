@@ -65,8 +65,8 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "an unknown summary key is treated as a bookmark",
-		file:        "internal/gc/streams/writers.go",
-		snippet:     "case !isHarmlessKey(key, harmlessKeys) && !seenKeys[key]:",
+		file:        "internal/gc/streams/summarycache.go",
+		snippet:     "case !isHarmlessKey(key, c.harmlessKeys):",
 		replacement: "case false:",
 		test:        "TestPlanExpiration_RetainsStreams",
 		pkg:         "internal/step/expire",
