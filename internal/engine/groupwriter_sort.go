@@ -8,7 +8,10 @@ import (
 	"iter"
 	"os"
 
+	"github.com/dustin/go-humanize"
+
 	"compactor/internal/outcome"
+	"compactor/internal/parquet/rowsort"
 	"compactor/internal/parquet/splice"
 )
 
@@ -51,7 +54,8 @@ func (w *groupWriter) sort(ctx context.Context, rowGroups iter.Seq[inputRowGroup
 	case errors.Is(err, splice.ErrMisordered):
 		return fmt.Errorf("%w: %w", outcome.ErrIntegrity, err)
 	case errors.Is(err, splice.ErrSpill):
-		return fmt.Errorf("sort rows, temporary files in %s (--temp-dir): %w", cmp.Or(tempDir, os.TempDir()), err)
+		return fmt.Errorf("sort rows, which needs up to %s for temporary files in %s (--temp-dir): %w",
+			humanize.IBytes(uint64(rowsort.SpillFactor*w.group.Bytes)), cmp.Or(tempDir, os.TempDir()), err)
 	default:
 		return err
 	}

@@ -53,12 +53,14 @@ type Group struct {
 	// key is the snapshot.Entry.PartitionKey of the inputs. It is empty if oldSpec is set, because such a group can
 	// span partitions.
 	key       string
-	oldSpec   bool     // the rows move from a previous spec to the current spec
-	keepsSpec bool     // the rows stay in a previous spec
-	settles   bool     // the partition is quiet and gets its final merge, for which two files are enough
-	heldBack  HeldBack // the partition's small files that the tiers hold back
-	options   *Options
-	marks     map[string]mark // why each file was selected, by path; may also have files that are not in Files
+	oldSpec   bool // the rows move from a previous spec to the current spec
+	keepsSpec bool // the rows stay in a previous spec
+	settles   bool // the partition is quiet and gets its final merge, for which two files are enough
+	// isCutToSpace marks a part of a group that lacks temporary space. Two files are enough for it.
+	isCutToSpace bool
+	heldBack     HeldBack // the partition's small files that the tiers hold back
+	options      *Options
+	marks        map[string]mark // why each file was selected, by path; may also have files that are not in Files
 
 	// isObserved reports whether Files are arranged in the observed order of their partition. If Sorting has keys, the
 	// rows are sorted in that order too.
@@ -185,6 +187,8 @@ func (g *Group) evaluate() string {
 		return fmt.Sprintf("%d small files are left in a quiet partition", files)
 	case files > 1 && g.IsRemainder:
 		return fmt.Sprintf("%d files are left of a group that other writers changed", files)
+	case files > 1 && g.isCutToSpace:
+		return fmt.Sprintf("%d files can be sorted in the temporary space", files)
 	case g.Bytes > g.options.MaxFileSize:
 		return fmt.Sprintf("a file of %s exceeds the maximum size", humanize.IBytes(uint64(g.Bytes)))
 	default:
@@ -352,6 +356,28 @@ func (g Group) packPartition() (runs [][]snapshot.File, memoryBound bool) {
 		limit = max(smallest, min(limit, dataBytes(g.Files))/2)
 		memoryBound = true
 	}
+}
+
+// withinTempSpace returns the groups to rewrite in place of g, which justifies a rewrite. If g is too large to sort, they
+// are the parts of g that fit and have fewer outputs than files, so that repeated runs converge. Without such a part, the
+// result is g: its sort may need less space than assumed, and otherwise reports how much it needs.
+func (g Group) withinTempSpace() []Group {
+	limit := g.options.SpillBytes
+	if len(g.Sorting.Keys) == 0 || limit == 0 || g.Bytes <= limit {
+		return []Group{g}
+	}
+
+	var parts []Group
+	g.isCutToSpace = true
+	for _, files := range g.pack(limit) {
+		if part, worthwhile := g.subgroup(files); worthwhile && (part.Outputs < len(files) || g.options.RewriteAll) {
+			parts = append(parts, part)
+		}
+	}
+	if len(parts) == 0 {
+		return []Group{g}
+	}
+	return parts
 }
 
 // fitInMemory reports whether each of the file lists, as a group of its own, can be rewritten within Options.Memory.

@@ -84,7 +84,7 @@ func (g *grouper) run() error {
 				skipped.addGroup(group, reason)
 				continue
 			}
-			p.Groups = append(p.Groups, group)
+			p.Groups = append(p.Groups, group.withinTempSpace()...)
 		}
 
 		if groups := len(p.Groups) - before; groups > 1 && len(p.Request.Sorting.Keys) > 0 {

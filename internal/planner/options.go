@@ -115,6 +115,9 @@ type Options struct {
 	// MaxSortBytes limits the input size of a sorted or clustered group, if it is larger than MaxGroupBytes and
 	// MaxOverlapBytes. Otherwise, as with 0, those limits apply. Groups grow to this size only as far as Memory allows.
 	MaxSortBytes int64
+	// SpillBytes is how much input a sort has temporary space for. A larger sorted group is divided, even below
+	// MaxGroupBytes, if its parts still merge files. 0 means no limit.
+	SpillBytes int64 `json:",omitempty"`
 	// RewriteAll selects every data file. Repeated runs with it never converge to a no-op. It is the only option that
 	// moves files into a finer partition spec, such as hour(ts) after day(ts), because that multiplies the files.
 	RewriteAll bool

@@ -34,6 +34,25 @@ func TestPlan_MaxSortBytes(t *testing.T) {
 	require.Zero(t, packed.SplitSort)
 }
 
+func TestPlan_SpillBytes(t *testing.T) {
+	tbl := newTestTable(t, *iceberg.UnpartitionedSpec, nil)
+	groupSizes := func(sortBy string, spillBytes int64, sizes ...int64) (counts []int) {
+		o := Options{SortBy: sortBy, TargetFileSize: 1000, MaxGroupBytes: 2000, SpillBytes: spillBytes}
+		for _, g := range planEntries(t, tbl, dataEntries(t, tbl, sizes...), o).Groups {
+			counts = append(counts, len(g.Files))
+		}
+		return counts
+	}
+	six := slices.Repeat([]int64{100}, 6)
+
+	require.Equal(t, []int{6}, groupSizes("id", 600, six...))
+	require.Equal(t, []int{3, 3}, groupSizes("id", 300, six...))
+	require.Equal(t, []int{4}, groupSizes("id", 400, 100, 100, 100, 100, 400), "a single file gains nothing")
+	require.Equal(t, []int{6}, groupSizes("id", 100, six...), "the sort reports the space that it needs")
+	require.Equal(t, []int{6}, groupSizes("", 300, six...), "only a sort needs space")
+	require.Empty(t, groupSizes("id", 300, 100, 100, 100, 100), "little space is no reason to rewrite")
+}
+
 func noDeletes(snapshot.File) bool { return false }
 
 func TestRequeue_MovesThenSplitsThenGivesUp(t *testing.T) {

@@ -87,8 +87,7 @@ func (o Options) sortLimit() sortLimit {
 		"tasks are kept small to spread the work; --max-hold 0 allows up to compact.max_file_group_size")
 	lower(o.Distributed && o.Sort.frequentDeletes, o.Plan.MaxGroupBytes,
 		"tasks are kept small because other writers often delete rows, which discards a task's work; --max-hold 0 allows up to compact.max_file_group_size")
-	lower((!o.Distributed || o.Sort.IsWorker) && o.Sort.SpillBytes > 0, o.Sort.SpillBytes,
-		"larger groups need more free space in --temp-dir")
+	lower(o.spillBytes() > 0, o.spillBytes(), "larger groups need more free space in --temp-dir")
 	lower(o.Sort.MaxDuration > 0, sortableIn(o.Sort.MaxDuration, o.Sort.bytesPerSecond()),
 		"larger groups need a longer --max-duration")
 
@@ -96,6 +95,15 @@ func (o Options) sortLimit() sortLimit {
 	share := o.Sort.BytesPerSecond / int64(max(1, o.Parallel))
 	lower(o.Sort.BytesPerSecond > 0, sortableIn(gc.MinOrphanAge, share), "larger groups need more --bandwidth")
 	return limit
+}
+
+// spillBytes returns the input size that this process's temporary space allows for a sorted group, or 0 if it does not limit
+// groups.
+func (o Options) spillBytes() int64 {
+	if (o.Distributed && !o.Sort.IsWorker) || o.Plan.MaxGroupBytes >= o.Sort.MaxBytes {
+		return 0
+	}
+	return o.Sort.SpillBytes
 }
 
 // hasFrequentDeletes reports whether other writers have deleted rows so often in the last hour that they are likely to
@@ -123,6 +131,7 @@ func (o *Options) limitSortedGroups(tbl *table.Table) {
 	o.Sort.frequentDeletes = hasFrequentDeletes(history.Current(tbl.Metadata()), cmp.Or(o.Plan.Now, time.Now()))
 	if o.Sort.MaxBytes > 0 {
 		o.Plan.MaxSortBytes = o.sortLimit().bytes
+		o.Plan.SpillBytes = o.spillBytes()
 	}
 }
 
