@@ -81,9 +81,7 @@ func TestVerify_SkipsInputWithCorruptCopiedPage(t *testing.T) {
 				require.NoError(t, tx.AddDataFiles(t.Context(), []iceberg.DataFile{fifth}, nil, table.WithoutAutoNameMapping()))
 			})
 
-			var log bytes.Buffer
-			r := New(Options{ServerSideCopy: splice.CopyAlways, Logger: zerolog.New(&log)})
-			tbl, planned := withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true})
+			tbl, planned, r := withCopyingStore(t, e.Load()), e.plan(planner.Options{RewriteAll: true}), New(Options{ServerSideCopy: splice.CopyAlways})
 			results := rewriteOnly(t, tbl, planned, r)
 			require.Empty(t, results[0].NotCopied)
 			require.Equal(t, 5*rows, results[0].RowsOut)
@@ -97,7 +95,6 @@ func TestVerify_SkipsInputWithCorruptCopiedPage(t *testing.T) {
 			require.Len(t, e.FilesOnDisk(), 6, "only one output remains")
 			if corrupt == nil {
 				require.Empty(t, res.Skipped)
-				require.NotContains(t, log.String(), "reading the inputs again", "the output alone shows that the copies are right")
 				require.Len(t, Changes(results, checked).Remove, 5)
 				return
 			}

@@ -37,6 +37,8 @@ type groupWriter struct {
 	share    *resourceShare
 	// encryption chooses the encryption of the outputs.
 	encryption *store.Inputs
+	// decisions are the results of trials: at first the inherited ones, and after write those of the group.
+	decisions splice.Decisions
 	// order is the order into which the rows are sorted. It has no keys for bin-packing, which keeps the input order.
 	order rowsort.Order
 
@@ -172,6 +174,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	writer := &groupWriter{attempt: a, rewriter: r, tbl: src.Table, group: res.Group, memory: memory, share: r.newResourceShare(memory)}
 	defer writer.share.release()
 	writer.encryption = res.encryption
+	writer.decisions = res.decisions
 	if writer.order, err = withClusterRanks(ctx, src, writer.group, order, memory); err != nil {
 		return err
 	}
@@ -184,6 +187,7 @@ func (r *Rewriter) writeGroup(ctx context.Context, src datafile.Source, res *Res
 	if err := writer.write(ctx); err != nil {
 		return err
 	}
+	res.decisions = writer.decisions
 
 	// Record the outputs, and what a rebase needs to find an input row in them.
 	res.Outputs = writer.output.files
@@ -356,8 +360,10 @@ func (w *groupWriter) write(ctx context.Context) error {
 		opts.SortingColumns = datafile.SortingColumns(w.group.Sorting, w.reader.columns)
 		newBuilder := func() *splice.Builder { return splice.NewBuilder(w.reader.columns, *opts) }
 		w.output.builder = newBuilder()
+		w.output.builder.Adopt(w.decisions)
 		w.queue = &outputQueue{
 			output: w.output, share: w.share, work: work, newBuilder: newBuilder, measuresFirst: w.needsMeasurement(), forecast: w.output.position(),
+			decisions: w.decisions,
 		}
 
 		// Iterate over the row groups, starting with the one already received, and count each toward the growth limit.
@@ -379,7 +385,9 @@ func (w *groupWriter) write(ctx context.Context) error {
 		if err := arrange(ctx, all); err != nil {
 			return err
 		}
-		return w.queue.drain(ctx, func() error { return w.output.finish(ctx) })
+		err = w.queue.drain(ctx, func() error { return w.output.finish(ctx) })
+		w.decisions = w.queue.decisions
+		return err
 	})
 	return work.Wait() //nolint:wrapcheck // The goroutines wrap their errors.
 }

@@ -33,6 +33,8 @@ type outputQueue struct {
 	// tasks are the queued operations, oldest first. A finished one stays until collectWhile removes it.
 	tasks []*outputTask
 	idle  []*splice.Builder // builders that no task uses
+	// decisions are those of the last task that was collected. The next row group starts with them.
+	decisions splice.Decisions
 
 	// rowGroups, rows and bytes total the queued operations: the row groups that they write, the rows in those, and the
 	// memory for encoding them.
@@ -88,6 +90,7 @@ func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 		q.idle = append(q.idle, q.newBuilder())
 	}
 	builder := q.idle[0]
+	builder.Adopt(q.decisions)
 	q.idle = q.idle[1:]
 	q.rowGroups++
 
@@ -182,6 +185,7 @@ func (q *outputQueue) collectWhile(ctx context.Context, mustWait func() bool) er
 		q.forecast = task.position
 		q.forecast.unwritten += q.rows
 		if task.builder != nil {
+			q.decisions = task.builder.Decisions()
 			q.idle = append(q.idle, task.builder)
 			q.rowGroups--
 		}

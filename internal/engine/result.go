@@ -7,6 +7,7 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/parquet/column"
+	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store"
 	"compactor/internal/store/tableio"
@@ -57,6 +58,8 @@ type Result struct {
 	untrusted map[string]bool
 	// encryption chooses the encryption of the outputs. It is nil for a group that another process rewrote.
 	encryption *store.Inputs
+	// decisions are the results of trials that the group has inherited, and later those that it passes on.
+	decisions splice.Decisions
 	// rewriter rewrote the group, and can do so again. It is nil for a group that another process rewrote.
 	rewriter *Rewriter
 	// created has the path of every file that the rewrite of the group created.

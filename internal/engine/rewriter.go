@@ -70,6 +70,8 @@ type Rewriter struct {
 	faults Faults
 	// memory hands out the bytes of Options.Memory to the groups. It is nil if there is no limit.
 	memory *semaphore.Weighted
+	// lanes outlives a call, so that the outputs do not depend on how the groups are divided into rounds.
+	lanes *trialLanes
 
 	// The groups of one call share the remaining fields, which are set only in that call's copy of the Rewriter.
 
@@ -85,7 +87,7 @@ type Rewriter struct {
 // New returns a Rewriter.
 func New(o Options) *Rewriter {
 	o.Parallel = max(1, o.Parallel)
-	r := &Rewriter{opts: o}
+	r := &Rewriter{opts: o, lanes: newTrialLanes(o.Parallel)}
 	if o.Memory > 0 {
 		r.memory = semaphore.NewWeighted(o.Memory)
 	}
@@ -122,6 +124,7 @@ func (r *Rewriter) Rewrite(ctx context.Context, tbl *table.Table, files *tableio
 // and returns the error.
 func (r *Rewriter) RewritePart(ctx context.Context, tbl *table.Table, files *tableio.Files, groups []planner.Group, total int) ([]Result, error) {
 	worker := r.forGroups(total)
+	worker.lanes = newTrialLanes(r.opts.Parallel) // Concurrent calls have no order.
 	results, err := worker.rewrite(ctx, tbl, files, groups, total)
 	if err != nil {
 		return nil, err
@@ -184,15 +187,18 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 
 	results := make([]Result, len(groups))
 	workers := make(chan struct{}, r.opts.Parallel)
-	releaseWorker := func() {
-		r.unfinished.Add(-1)
-		<-workers
-	}
 	var running sync.WaitGroup
 	for i, g := range groups {
 		workers <- struct{}{}
+		trials := r.lanes.join(g)
 		running.Go(func() {
-			results[i] = Result{Group: g, rewriter: r, files: files, cache: cache}
+			results[i] = Result{Group: g, rewriter: r, files: files, cache: cache, decisions: trials.inherit()}
+			releaseWorker := func() {
+				trials.bequeath(results[i].decisions)
+				results[i].decisions = nil
+				r.unfinished.Add(-1)
+				<-workers
+			}
 			newFiles := func() *tableio.Files { return files.Part(budget).InBackground(ctx) }
 			r.rewriteGroup(ctx, tbl, newFiles, &results[i], sync.OnceFunc(releaseWorker))
 			cache.Release(dataFiles(g)...)

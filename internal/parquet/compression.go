@@ -32,11 +32,12 @@ const (
 
 // CodecPool compresses and decompresses pages, reusing codec state. It is safe for concurrent use.
 type CodecPool struct {
-	codec    Codec
-	level    int
-	encoders FreeList[*zstd.Encoder]
-	decoders FreeList[*zstd.Decoder]
-	huffman  FreeList[*huff0.Scratch]
+	codec        Codec
+	level        int
+	encoders     FreeList[*zstd.Encoder]
+	fastEncoders FreeList[*zstd.Encoder] // at fastestLevel
+	decoders     FreeList[*zstd.Decoder]
+	huffman      FreeList[*huff0.Scratch]
 }
 
 // fastestLevel is the compression level for codecs other than the table's.
@@ -211,30 +212,39 @@ const (
 // would allocate for each encoder.
 const defaultZstdWindowBytes = 2 << 20
 
-func (p *CodecPool) encodeZstd(dst, src []byte) (_ []byte, err error) {
-	e, ok := p.encoders.Take()
+func (p *CodecPool) encodeZstd(dst, src []byte) ([]byte, error) {
+	body, err := encodeZstdAt(p.levelOf(Zstd), &p.encoders, dst, src)
+	size := len(body) - len(dst)
+	if err != nil || !p.isDefaultZstd(Zstd) || size <= len(src)-len(src)/100*maxHuffmanTrialPercent {
+		return body, err
+	}
+
+	if both, isSmaller := p.appendHuffman(body, src, size-size/100*minHuffmanSavedPercent); isSmaller {
+		return append(both[:len(dst)], both[len(body):]...), nil
+	}
+	return body, nil
+}
+
+// encodeZstdAt appends a frame with src. All encoders of the list have the given level.
+func encodeZstdAt(level int, encoders *FreeList[*zstd.Encoder], dst, src []byte) (_ []byte, err error) {
+	e, ok := encoders.Take()
 	if !ok {
-		if e, err = newZstdEncoder(p.levelOf(Zstd)); err != nil {
+		if e, err = newZstdEncoder(level); err != nil {
 			return nil, fmt.Errorf("open compressor: %w", err)
 		}
 	}
-	defer p.encoders.Put(e)
+	defer encoders.Put(e)
+	return e.EncodeAll(src, dst), nil
+}
 
-	body := e.EncodeAll(src, dst)
-	size := len(body) - len(dst)
-	if p.levelOf(Zstd) != DefaultZstdLevel || size <= len(src)-len(src)/100*maxHuffmanTrialPercent {
-		return body, nil
-	}
-
+// appendHuffman calls zstdframe.AppendHuffman with reused working memory.
+func (p *CodecPool) appendHuffman(dst, src []byte, maxBytes int) ([]byte, bool) {
 	scratch, ok := p.huffman.Take()
 	if !ok {
 		scratch = &huff0.Scratch{}
 	}
 	defer p.huffman.Put(scratch)
-	if both, isSmaller := zstdframe.AppendHuffman(body, src, size-size/100*minHuffmanSavedPercent, scratch); isSmaller {
-		return append(both[:len(dst)], both[len(body):]...), nil
-	}
-	return body, nil
+	return zstdframe.AppendHuffman(dst, src, maxBytes, scratch)
 }
 
 func newZstdEncoder(level int) (*zstd.Encoder, error) {
@@ -244,7 +254,7 @@ func newZstdEncoder(level int) (*zstd.Encoder, error) {
 		// Otherwise data without matches, such as hex strings, is stored uncompressed.
 		zstd.WithAllLitEntropyCompression(true),
 	}
-	if level == DefaultZstdLevel {
+	if level <= DefaultZstdLevel {
 		options = append(options, zstd.WithWindowSize(defaultZstdWindowBytes))
 	}
 	return zstd.NewWriter(nil, options...) //nolint:wrapcheck // wrapped by the caller

@@ -29,7 +29,12 @@ func Build(desc parquet.ColumnDescriptor, inputs []Input, decisions *Decisions, 
 	release := o.reservePages(decodingBytes(inputs...))
 	defer release()
 
+	var rows int64
+	for _, in := range inputs {
+		rows += in.Rows.Len()
+	}
 	limit := limitOfInputs(inputs, o)
+	decisions.begin(rows, limit.compressed)
 	if len(inputs) > 1 && !o.MayExpand {
 		return build(desc, inputs, decisions, o, limit)
 	}
@@ -66,9 +71,9 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, decisi
 	scratch.pending.encoding = parquet.Plain
 	scratch.pending.Reset()
 
-	chunk := newChunkWriter(desc, o, scratch)
+	chunk := newChunkWriter(desc, decisions, o, scratch)
 	chunk.limit = limit
-	b := builder{desc: desc, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk, decisions)}
+	b := builder{desc: desc, scratch: scratch, chunk: chunk, encoder: newEncoder(chunk)}
 	b.encoder.needsDictionary = p.isTrial
 	if p.dictionary {
 		if err := chunk.moveDictionary(inputs[0].Source.Chunk); err != nil {
@@ -92,8 +97,9 @@ func Encode(v *Vector, decisions *Decisions, o Options) (*Output, error) {
 	scratch := o.Buffers.get()
 	defer o.Buffers.put(scratch)
 
+	decisions.begin(int64(len(v.slots)), int64(len(v.values.data)))
 	return encodeWithin(limitOfVector(v, o), decisions, o, func(limit expansionLimit, o Options) (*Output, error) {
-		e := newEncoder(newChunkWriter(v.desc, o, scratch), decisions)
+		e := newEncoder(newChunkWriter(v.desc, decisions, o, scratch))
 		e.chunk.limit = limit
 		if err := e.encode(v); err != nil {
 			return nil, err

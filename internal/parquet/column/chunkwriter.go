@@ -12,11 +12,12 @@ import (
 
 // chunkWriter compresses and collects the pages of an output chunk, and builds its metadata.
 type chunkWriter struct {
-	desc    parquet.ColumnDescriptor
-	opts    Options
-	scratch *buffers
-	out     *Output
-	limit   expansionLimit
+	desc      parquet.ColumnDescriptor
+	opts      Options
+	decisions *Decisions
+	scratch   *buffers
+	out       *Output
+	limit     expansionLimit
 
 	summary       parquet.Summary
 	pageSummaries []parquet.Summary
@@ -24,9 +25,9 @@ type chunkWriter struct {
 	pageCounts    map[parquet.PageEncodingStats]int32
 }
 
-func newChunkWriter(desc parquet.ColumnDescriptor, o Options, scratch *buffers) *chunkWriter {
+func newChunkWriter(desc parquet.ColumnDescriptor, decisions *Decisions, o Options, scratch *buffers) *chunkWriter {
 	return &chunkWriter{
-		desc: desc, opts: o, scratch: scratch,
+		desc: desc, opts: o, decisions: decisions, scratch: scratch,
 		out: &Output{Codec: o.Codec}, pageCounts: make(map[parquet.PageEncodingStats]int32),
 	}
 }
@@ -114,7 +115,7 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	body = append(body, levels...)
 	if h.DataV2 != nil && len(plain) == 0 { // Some codecs cannot decompress empty input.
 		h.DataV2.IsCompressed = new(false)
-	} else if body, err = w.opts.Codecs.Encode(w.opts.Codec, body, plain); err != nil {
+	} else if body, err = w.opts.Codecs.EncodeWith(w.effortFor(h), w.opts.Codec, body, plain); err != nil {
 		return nil, err
 	}
 	w.scratch.compressed = body
@@ -128,6 +129,18 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	h.CRC = new(int32(crc32.ChecksumIEEE(body)))
 	w.out.Counts.BytesEncoded += int64(len(body))
 	return bytes.Clone(body), nil
+}
+
+// effortFor returns the effort for the pages of the same kind as h.
+func (w *chunkWriter) effortFor(h *parquet.PageHeader) *parquet.Effort {
+	switch {
+	case h.Type == parquet.DictionaryPage:
+		return &w.decisions.dictionaryEffort
+	case (&parquet.Page{Header: h}).Encoding().IsDictionary():
+		return &w.decisions.indexEffort
+	default:
+		return &w.decisions.valueEffort
+	}
 }
 
 func (w *chunkWriter) appendPage(p *parquet.Page, rows int64, summary parquet.Summary) {

@@ -1,14 +1,44 @@
 package column
 
-// decisionReuseCount is the number of later chunks that reuse a sample-based decision.
-const decisionReuseCount = 7
+import "compactor/internal/parquet"
 
-// Decisions caches the choices made by sampling a chunk, so that the column's next chunks can skip
-// sampling. Decisions affect the output's size but never its correctness. The zero value is ready to
-// use. It is not safe for concurrent use.
+const (
+	// decisionReuseCount is the number of later chunks that reuse a sample-based decision.
+	decisionReuseCount = 7
+	// maxDensityChange is the factor by which the input bytes per row may differ between chunks that share decisions.
+	maxDensityChange = 1.25
+)
+
+// Decisions caches the choices made by sampling a chunk, so that the column's next chunks can skip sampling if their data
+// is similar. Decisions affect the output's size but never its correctness. The zero value is ready to use, and a copy is
+// independent of the original. It is not safe for concurrent use.
 type Decisions struct {
+	// rows and density, the input bytes per row, describe the chunk with which the decisions began.
+	rows    int64
+	density float64
+
 	useDictionary cachedDecision
 	failedTrial   cachedDecision // see tryEncoding
+
+	indexEffort, valueEffort, dictionaryEffort parquet.Effort
+}
+
+// begin forgets the decisions unless the next chunk resembles the chunk with which they began. Values that are unique
+// among a few rows may repeat among many, and another partition can have quite different values.
+func (d *Decisions) begin(rows, inputBytes int64) {
+	density := float64(inputBytes) / float64(max(1, rows))
+	hasSimilarRows := rows <= 2*d.rows && d.rows <= 2*rows
+	hasSimilarDensity := density <= maxDensityChange*d.density && d.density <= maxDensityChange*density
+	if hasSimilarRows && hasSimilarDensity {
+		return
+	}
+
+	d.rows, d.density = rows, density
+	d.useDictionary = cachedDecision{}
+	d.failedTrial = cachedDecision{}
+	d.indexEffort.Doubt()
+	d.valueEffort.Doubt()
+	d.dictionaryEffort.Doubt()
 }
 
 type cachedDecision struct {

@@ -61,7 +61,7 @@ func TestDecoder_RowsSpanningPages(t *testing.T) {
 
 func cutIntoPages(t *testing.T, v *Vector, slots int, o Options) Input {
 	t.Helper()
-	e := newEncoder(newChunkWriter(v.desc, o, o.Buffers.get()), &Decisions{})
+	e := newEncoder(newChunkWriter(v.desc, &Decisions{}, o, o.Buffers.get()))
 	for from := 0; from < len(v.slots); from += slots {
 		require.NoError(t, e.chunk.writePage(e.encodePage(v, from, min(from+slots, len(v.slots)), parquet.Plain)))
 	}
@@ -89,7 +89,7 @@ func TestDecoder_ValidatesPages(t *testing.T) {
 		{parquet.RLEDictionary, run(0), run(2), nil, "has no data"},
 		{parquet.RLEDictionary, run(0), run(2), append([]byte{1}, run(1)...), "index 1 out of range"},
 	} {
-		w := newChunkWriter(desc, o, o.Buffers.get())
+		w := newChunkWriter(desc, &Decisions{}, o, o.Buffers.get())
 		require.NoError(t, w.writePage(encodedPage{parts: parquet.PageParts{Rep: c.rep, Def: c.def, Values: c.values}, encoding: c.encoding, values: 2, rows: 2}))
 		require.NoError(t, w.writeDictionary(&pool{data: make([]byte, 8), width: 8}))
 

@@ -3,6 +3,7 @@ package column
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"hash/maphash"
 	"math/rand/v2"
 	"slices"
@@ -18,6 +19,10 @@ const (
 	// dictionaryAllowance is how much larger a chunk may be with a dictionary, which is faster to
 	// write and to filter.
 	dictionaryAllowance = 1.05
+	// A rough estimate rules a dictionary out if the chunk would be clearLoss times as large with it. That estimate
+	// compresses only roughIndexBytes of the indices.
+	clearLoss       = 1.12
+	roughIndexBytes = 16 << 10
 	// minFullUses is how often the entries of a dictionary that fills up must be used on average.
 	minFullUses      = 1.5
 	gatherBatchSlots = 1 << 10
@@ -280,23 +285,29 @@ func (e *encoder) dictionaryPaysOff(indexed *Vector, alternative parquet.Encodin
 	}
 	sample := present[start:]
 	pages := float64(len(present)) / float64(len(sample))
-	entrySample := entries.data[:min(len(entries.data), sampleBytes)]
 	e.page.values.gather(entries, sample)
+	values := e.page.codec.Encode(e.page.values.data, alternative, e.desc)
+	indices := e.encodeIndices(sample, indexBitWidth(entries.len()))
 
-	var saved float64
-	for _, part := range []struct {
-		bytes  []byte
-		weight float64
-	}{
-		{e.page.codec.Encode(e.page.values.data, alternative, e.desc), dictionaryAllowance * pages},
-		{e.encodeIndices(sample, indexBitWidth(entries.len())), -pages},
-		{entrySample, -float64(len(entries.data)) / float64(len(entrySample))},
-	} {
-		compressed, err := e.opts.Codecs.Encode(e.opts.Codec, e.chunk.scratch.compressed[:0], part.bytes)
-		if err != nil {
-			return false, err
+	// growth estimates the size of the chunk with a dictionary, relative to its size without.
+	growth := func(compress func(parquet.Codec, []byte, []byte) ([]byte, error), indexBytes int) (float64, error) {
+		var errs []error
+		size := func(all []byte, limit int) float64 {
+			part := all[:min(len(all), limit)]
+			compressed, err := compress(e.opts.Codec, e.chunk.scratch.compressed[:0], part)
+			e.chunk.scratch.compressed = compressed
+			errs = append(errs, err)
+			return float64(len(compressed)) * float64(len(all)) / float64(max(1, len(part)))
 		}
-		saved += part.weight * float64(len(compressed))
+		with := pages*size(indices, indexBytes) + size(entries.data, sampleBytes)
+		without := pages * size(values, len(values))
+		return with / without, errors.Join(errs...)
 	}
-	return saved >= 0, nil
+
+	// Most candidates lose clearly, which a rough estimate shows for a third of the cost.
+	if rough, err := growth(e.opts.Codecs.EncodeRoughly, roughIndexBytes); err != nil || rough > clearLoss {
+		return false, err
+	}
+	exact, err := growth(e.opts.Codecs.Encode, len(indices))
+	return exact <= dictionaryAllowance, err
 }

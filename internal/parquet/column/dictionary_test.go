@@ -81,11 +81,27 @@ func TestDictionary_ReusesDecision(t *testing.T) {
 	assert.True(t, usesDictionary(decodeInput(t, repeated.desc, encodeInput(t, repeated, o), o)), "a small input dictionary overrides the decision")
 }
 
+func TestDictionary_DecidesAgainForOtherData(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	o, decisions := testOptions(), &Decisions{}
+	o.SmallPageBytes = 1 << 20
+	plain := o
+	plain.DictionaryBytes = 0
+	usesDictionary := func(v *Vector) bool {
+		out, err := Build(v.desc, []Input{encodeInput(t, v, plain)}, decisions, o)
+		require.NoError(t, err)
+		return out.DictionarySize > 0
+	}
+
+	require.False(t, usesDictionary(longs(1000, func(int) int { return r.Int() })))
+	assert.True(t, usesDictionary(longs(1000, func(int) int { return r.IntN(3) })))
+}
+
 func TestDictionary_StaysClosedAfterOverflow(t *testing.T) {
 	o := testOptions()
 	o.DictionaryBytes = 100
 	unique, repeated := longs(100, func(i int) int { return i }), longs(100, func(i int) int { return i % 3 })
-	e := newEncoder(newChunkWriter(unique.desc, o, o.Buffers.get()), &Decisions{})
+	e := newEncoder(newChunkWriter(unique.desc, &Decisions{}, o, o.Buffers.get()))
 
 	var want []entry
 	for _, v := range []*Vector{repeated, longs(100, func(i int) int { return i % 9 }), unique, repeated} {

@@ -50,10 +50,10 @@ func (b *pageBuffers) withoutNulls(slots []uint32, hasNulls bool) []uint32 {
 	return present[:n]
 }
 
-func newEncoder(chunk *chunkWriter, decisions *Decisions) *encoder {
+func newEncoder(chunk *chunkWriter) *encoder {
 	chunk.scratch.dictionary.reset(chunk.desc)
 	return &encoder{
-		desc: chunk.desc, opts: chunk.opts, decisions: decisions, chunk: chunk, page: &chunk.scratch.page,
+		desc: chunk.desc, opts: chunk.opts, decisions: chunk.decisions, chunk: chunk, page: &chunk.scratch.page,
 		dictionary: &chunk.scratch.dictionary, dictionaryClosed: chunk.desc.Type == parquet.Boolean,
 	}
 }

@@ -44,7 +44,7 @@ func longLists(desc parquet.ColumnDescriptor) (v *Vector, rows int64) {
 // within a row.
 func withLongPages(t *testing.T, v *Vector, encoding parquet.Encoding, o Options) Input {
 	t.Helper()
-	e := newEncoder(newChunkWriter(v.desc, o, o.Buffers.get()), &Decisions{})
+	e := newEncoder(newChunkWriter(v.desc, &Decisions{}, o, o.Buffers.get()))
 	if encoding.IsDictionary() {
 		v = e.dictionary.index(v, math.MaxInt)
 	}
@@ -145,7 +145,7 @@ func TestDecoder_RejectsHugeClaimsWithoutAllocating(t *testing.T) {
 		"a page of 34359738372 bytes":  {parquet.DeltaBinaryPacked, entries, entries, run(0, entries), run(1, entries)},
 	} {
 		o := testOptions()
-		w := newChunkWriter(desc, o, o.Buffers.get())
+		w := newChunkWriter(desc, &Decisions{}, o, o.Buffers.get())
 		require.NoError(t, w.writePage(encodedPage{parts: parquet.PageParts{Rep: c.rep, Def: c.def}, encoding: c.encoding, values: c.entries, rows: c.rows}))
 
 		var before, after runtime.MemStats

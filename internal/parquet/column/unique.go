@@ -28,11 +28,33 @@ func withUniquePages(inputs []Input, o Options) []Input {
 			continue
 		}
 		if source, ok := in.Source.withUniquePage(pages, o, scratch); ok {
-			// Without statistics, each page is decoded. That checks the new page, and provides its bounds.
-			inputs[i] = Input{File: in.File, Source: source, Rows: in.Rows, Summary: parquet.Summary{Unknown: true}}
+			inputs[i] = Input{File: in.File, Source: source, Rows: in.Rows}
+			inputs[i].Summary, inputs[i].Pages = in.mergedSummaries(pages)
 		}
 	}
 	return inputs
+}
+
+// mergedSummaries returns the statistics of the input and of its pages, once one page has replaced the given number of
+// leading pages. If those of any page are missing, the input's are unknown, so that its pages are decoded.
+func (in Input) mergedSummaries(replaced int) (chunk parquet.Summary, pages []parquet.Summary) {
+	desc := in.Source.desc
+	if replaced == len(in.Source.Chunk.Pages) {
+		return in.Summary, nil
+	}
+
+	pages = make([]parquet.Summary, 1)
+	for n := range in.Source.Chunk.Pages {
+		switch summary := in.pageSummary(desc, n); {
+		case summary.Unknown:
+			return summary, nil
+		case n < replaced:
+			pages[0] = parquet.MergeSummaries(desc, pages[0], summary)
+		default:
+			pages = append(pages, summary)
+		}
+	}
+	return in.Summary, pages
 }
 
 // countUniquePages returns the number of leading pages of an input that use its dictionary. It returns 0 if the page

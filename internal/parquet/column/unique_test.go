@@ -29,7 +29,7 @@ func uniqueStrings(rows int, seed byte) []entry {
 // listedFirst are values that the dictionary has before it sees the rows.
 func asPyArrow(t *testing.T, v *Vector, indexedRows int, listedFirst []string, o Options) Input {
 	t.Helper()
-	e := newEncoder(newChunkWriter(v.desc, o, o.Buffers.get()), &Decisions{})
+	e := newEncoder(newChunkWriter(v.desc, &Decisions{}, o, o.Buffers.get()))
 	for _, value := range listedFirst {
 		e.dictionary.lookupOrAdd([]byte(value))
 	}
@@ -158,4 +158,36 @@ func TestBuild_RejectsCorruptUniqueDictionary(t *testing.T) {
 	o.DictionaryBytes = 0 // A trial must not be what finds it.
 	_, err = Build(desc, []Input{in}, &Decisions{}, o)
 	require.ErrorIs(t, err, parquet.ErrCorrupt)
+}
+
+func TestBuild_TakesStoredBoundsOfUniqueDictionaries(t *testing.T) {
+	const rows, pageRows = 3000, 1000
+	desc := optional(parquet.ByteArray)
+	o := testOptions()
+	inputOptions := o
+	inputOptions.PageRows = pageRows
+	entries := uniqueStrings(rows, 0)
+	entries[1] = entry{}
+	summaryOf := func(entries []entry) parquet.Summary {
+		out, err := Encode(vectorOf(desc, entries), &Decisions{}, o)
+		require.NoError(t, err)
+		return parquet.SummaryOf(desc, out.Statistics, out.Values)
+	}
+
+	for _, indexedRows := range []int{rows, rows - pageRows} {
+		unknown := asPyArrow(t, vectorOf(desc, entries), indexedRows, nil, inputOptions)
+		known := unknown
+		known.Summary = summaryOf(entries)
+		for page := range slices.Chunk(entries, pageRows) {
+			known.Pages = append(known.Pages, summaryOf(page))
+		}
+		require.False(t, withUniquePages([]Input{known}, o)[0].Summary.Unknown)
+
+		want, err := Build(desc, []Input{unknown, unknown}, &Decisions{}, o)
+		require.NoError(t, err)
+		got, err := Build(desc, []Input{known, known}, &Decisions{}, o)
+		require.NoError(t, err)
+		assert.Equal(t, want.Statistics, got.Statistics)
+		assert.Equal(t, want.Index, got.Index)
+	}
 }

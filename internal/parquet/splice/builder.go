@@ -89,13 +89,12 @@ func (o *Options) bloomBytes(c schema.Column, chunk *column.Output) int64 {
 // Builder builds the row groups of outputs with one schema. It is not safe for concurrent use, but a Writer accepts
 // the row groups of any Builder with the same schema and options.
 type Builder struct {
-	schema       *schema.Schema
-	columns      []schema.Column
-	opts         Options
-	decisions    []column.Decisions // by column
-	decisionRows int64              // of the row group with which the decisions began
-	scheduler    *columnScheduler
-	emptySize    int64
+	schema    *schema.Schema
+	columns   []schema.Column
+	opts      Options
+	decisions []column.Decisions // by column
+	scheduler *columnScheduler
+	emptySize int64
 }
 
 // NewBuilder returns a Builder for outputs with the schema s.
@@ -105,6 +104,26 @@ func NewBuilder(s *schema.Schema, o Options) *Builder {
 	footer := b.emptyFooter()
 	b.emptySize = int64(len(footer.Append(nil)) + tailBytes)
 	return b
+}
+
+// Decisions holds the results of a Builder's trials, by column name. They make other builders faster on similar data, and
+// never affect the correctness of an output.
+type Decisions map[string]column.Decisions
+
+// Decisions returns a copy of the builder's decisions.
+func (b *Builder) Decisions() Decisions {
+	decisions := make(Decisions, len(b.columns))
+	for i, c := range b.columns {
+		decisions[c.Name()] = b.decisions[i]
+	}
+	return decisions
+}
+
+// Adopt replaces the builder's decisions with a copy of the given ones, which may be nil.
+func (b *Builder) Adopt(decisions Decisions) {
+	for i, c := range b.columns {
+		b.decisions[i] = decisions[c.Name()]
+	}
 }
 
 func (b *Builder) emptyFooter() parquet.FileMetaData {
@@ -188,12 +207,6 @@ func (b *Builder) Encode(ctx context.Context, rows int64, vectors []*column.Vect
 
 // build builds the chunks of a row group concurrently.
 func (b *Builder) build(ctx context.Context, rows int64, buildChunk func(column int) (*column.Output, error)) (*Built, error) {
-	// Values that are unique among a few rows may repeat among many.
-	if rows > 2*b.decisionRows {
-		clear(b.decisions)
-		b.decisionRows = rows
-	}
-
 	built := &Built{Rows: rows, chunks: make([]*column.Output, len(b.columns))}
 	if err := b.scheduler.run(ctx, func(i int) (err error) {
 		if built.chunks[i], err = buildChunk(i); err != nil {
