@@ -26,6 +26,8 @@ type Request struct {
 	// partition was examined and shows no order. A partition that was not examined has no element; Plan.Unobserved
 	// lists those that the caller should examine. Observed applies only if Sorting has no keys.
 	Observed map[string]*int
+	// IsEstimate means that the plan is not executed. Orders are then observed only if there is no work without them.
+	IsEstimate bool
 	// Modified has, by path, the modification times in the object store of the data files whose age the metadata does
 	// not tell. Old files are rewritten with fewer deleted rows, and Plan.Undated lists the files for which that
 	// matters. A zero time means that the store could not tell. The map is not modified once it is set.

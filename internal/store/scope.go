@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -112,6 +113,28 @@ func IsSymlink(location string) bool {
 	}
 	info, err := os.Lstat("/" + key)
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
+}
+
+// MayHaveSymlinks reports false only if no entry of a local directory is a symbolic link. That is far cheaper than
+// IsSymlink for each entry.
+func MayHaveSymlinks(dir string) bool {
+	_, key := SplitLocation(absolute(dir))
+	d, err := os.Open("/" + key)
+	if err != nil {
+		return true
+	}
+	defer d.Close() //nolint:errcheck // Nothing was written.
+
+	const batch = 1024
+	for {
+		entries, err := d.ReadDir(batch)
+		if err != nil {
+			return !errors.Is(err, io.EOF)
+		}
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Type()&fs.ModeSymlink != 0 }) {
+			return true
+		}
+	}
 }
 
 // findLinkedParent returns a symbolic link among the directories between dir and file, or "".

@@ -126,19 +126,32 @@ func isInDeclaredDir(tbl *table.Table, file string) bool {
 	return slices.ContainsFunc(append(tablepath.WritePaths(tbl.Properties()), tbl.Location()), func(dir string) bool { return store.MayBeInDirectory(file, dir) })
 }
 
+// manyFiles is the number of files in a local directory from which reading it is likely cheaper than looking up each file.
+const manyFiles = 32
+
 // withoutOwnFiles returns the paths that are outside the scope of files, or that are symbolic links.
 func withoutOwnFiles(files *store.FS, paths []string) (others []string) {
 	// The scope of a local file depends only on its directory, and checking it takes a system call for each level.
-	isOwnDir := map[string]bool{}
+	type directory struct {
+		isOwn, lacksLinks bool
+		files             int
+	}
+	dirs := map[string]*directory{}
 	isOwn := func(p string) bool {
 		if !store.IsLocal(p) {
 			return files.CheckScope(p) == nil
 		}
-		dir, _ := path.Split(p)
-		if _, isKnown := isOwnDir[dir]; !isKnown {
-			isOwnDir[dir] = files.CheckScope(dir+"file") == nil
+		name, _ := path.Split(p)
+		dir := dirs[name]
+		if dir == nil {
+			dir = &directory{isOwn: files.CheckScope(name+"file") == nil}
+			dirs[name] = dir
 		}
-		return isOwnDir[dir] && !store.IsSymlink(p)
+		dir.files++
+		if dir.isOwn && dir.files == manyFiles {
+			dir.lacksLinks = !store.MayHaveSymlinks(name)
+		}
+		return dir.isOwn && (dir.lacksLinks || !store.IsSymlink(p))
 	}
 
 	for _, p := range paths {

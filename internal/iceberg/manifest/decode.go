@@ -95,7 +95,7 @@ func (r Reader) decodeUnusual(m iceberg.ManifestFile, in io.Reader, visit func(i
 	if r.AllFields {
 		entries, err = iceberg.NewManifestReader(m, in)
 	} else {
-		entries, err = iceberg.NewManifestReaderWithProjection(m, in, iceberg.ManifestEntryProjection{IncludePruningStats: r.Bounds})
+		entries, err = iceberg.NewManifestReaderWithProjection(m, in, iceberg.ManifestEntryProjection{IncludePruningStats: r.Bounds || r.NaNCounts})
 	}
 	if err != nil {
 		return err
@@ -130,6 +130,7 @@ type decoder struct {
 	origin                               *origin
 	manifestSnapshotID, manifestSequence *int64
 	fileFormat                           iceberg.FileFormat
+	onlyNaNCounts                        *encodedMetrics
 }
 
 // storedEntry is an entry before validation and inheritance.
@@ -161,8 +162,14 @@ func (d *decoder) decode(data []byte) (iceberg.ManifestEntry, error) {
 	if !file.complete {
 		d.metrics[columnSizes] = nil
 	}
-	if file.complete || d.reader.Bounds {
+	switch {
+	case file.complete || d.reader.Bounds:
 		file.metrics = d.metrics.clone()
+	case d.reader.NaNCounts:
+		if d.onlyNaNCounts == nil || !bytes.Equal(d.onlyNaNCounts[nanCounts], d.metrics[nanCounts]) {
+			d.onlyNaNCounts = (&encodedMetrics{nanCounts: d.metrics[nanCounts]}).clone()
+		}
+		file.metrics = d.onlyNaNCounts
 	}
 
 	if err := d.inherit(); err != nil {

@@ -35,6 +35,7 @@ var ErrWrongCounts = fmt.Errorf("%w", ErrCorrupt)
 type Reader struct {
 	Storage   icebergio.IO
 	Bounds    bool // Include column counts and bounds.
+	NaNCounts bool // Include NaN counts, which cost far less than Bounds.
 	AllFields bool // Include all fields, so that entries can be rewritten.
 	Deleted   bool // Include DELETED entries.
 	// IgnoreMissing treats a missing manifest list or manifest as empty.

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/sortorder"
 )
 
 // ErrTooLarge means that a snapshot has more entries than LoadOptions.MaxEntries. It needs a Survey.
@@ -87,11 +88,18 @@ func (l *Loader) Load(ctx context.Context, tbl *table.Table, o LoadOptions) (s *
 
 // loadAll reads the live files of a snapshot, in the order of its manifests.
 func (l *Loader) loadAll(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, o LoadOptions) (*Snapshot, error) {
+	// If a rewrite needs only NaN counts, reading them now saves ReadMetrics another pass.
+	metrics := newMetricsReader(tbl, sortorder.Sorting{})
+	reader.NaNCounts = metrics.needed && len(metrics.beyondLimit) == 0
+
 	cache := l.cache
 	parsed := make([][]*Entry, len(manifests))
 	err := manifest.ForEach(ctx, manifests, func(ctx context.Context, i int, m iceberg.ManifestFile) (err error) {
 		parsed[i], err = loadCached(cache, cache.parsed, cacheKey(m), func() (entries []*Entry, err error) {
-			err = visitManifest(ctx, tbl, reader, m, func(e *Entry, _ iceberg.DataFile) error {
+			err = visitManifest(ctx, tbl, reader, m, func(e *Entry, df iceberg.DataFile) error {
+				if reader.NaNCounts {
+					metrics.read(e, df)
+				}
 				entries = append(entries, e)
 				return nil
 			})

@@ -28,6 +28,8 @@ type Batches struct {
 	Cold *snapshot.Cold
 	// FindForeign finds the files of other tables, which the plans skip. If it is nil, there are none.
 	FindForeign planner.ForeignFinder
+	// IsEstimate sets planner.Request.IsEstimate.
+	IsEstimate bool
 
 	options planner.Options
 	tempDir string
@@ -82,6 +84,7 @@ func (b *Batches) Next(ctx context.Context, tbl *table.Table) (*planner.Plan, er
 		return nil, err
 	}
 	r.FindForeign = b.FindForeign
+	r.IsEstimate = b.IsEstimate
 
 	// The first call starts with the cheapest way: a plan that does not read the manifests in b.Cold.
 	if b.survey == nil && b.Cold != nil && planner.HasRecentWrites(tbl.Metadata(), r.Options.Now) {

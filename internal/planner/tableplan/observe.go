@@ -58,7 +58,7 @@ func planInObservedOrder(ctx context.Context, tbl *table.Table, r planner.Reques
 			return nil, err
 		}
 		unobserved := p.Unobserved()
-		if len(unobserved) == 0 {
+		if len(unobserved) == 0 || (r.IsEstimate && len(p.Groups) > 0) {
 			return p, nil
 		}
 

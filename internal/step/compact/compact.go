@@ -292,6 +292,7 @@ func (c *Compaction) startPass(o planner.Options) {
 // newBatches returns the plans of the table with the options o. They skip the files of other tables.
 func (c *Compaction) newBatches(o planner.Options) *tableplan.Batches {
 	batches := tableplan.NewBatches(o, c.opts.TempDir)
+	batches.IsEstimate = c.opts.ManifestsOnly
 	batches.FindForeign = c.committer.Ownership.FindForeignFiles
 	return batches
 }

@@ -86,11 +86,11 @@ var temporaryName = regexp.MustCompile(`^\..+\.\d+\.part$`)
 
 // AbortUploads deletes the temporary files of writers that were killed.
 func (b backend) AbortUploads(ctx context.Context, prefix string, age time.Duration, dryRun bool) (paths []string, _ error) {
-	for o, err := range b.List(ctx, prefix, "") {
+	for o, err := range list(ctx, prefix, func(rel string) bool { return temporaryName.MatchString(filepath.Base(rel)) }) {
 		if err != nil {
 			return paths, err
 		}
-		if !temporaryName.MatchString(filepath.Base(o.Path)) || o.ListedAt.Sub(o.ModTime) < age {
+		if o.ListedAt.Sub(o.ModTime) < age {
 			continue
 		}
 		if !dryRun {
@@ -137,6 +137,11 @@ func (b backend) deleteFile(ctx context.Context, path string) error {
 
 // List walks the directory tree. It omits files and directories that are deleted concurrently.
 func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[store.Object, error] {
+	return list(ctx, prefix, func(rel string) bool { return strings.HasPrefix(rel, namePrefix) })
+}
+
+// list yields the files whose paths, relative to prefix, are wanted. The other files cost no system call.
+func list(ctx context.Context, prefix string, isWanted func(rel string) bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		osPath, err := parseLocal(prefix)
 		if err != nil {
@@ -160,7 +165,7 @@ func (b backend) List(ctx context.Context, prefix, namePrefix string) iter.Seq2[
 
 			// WalkDir cleans p, so root need not be a prefix of it. The path "." means that root is a file.
 			rel, _ := filepath.Rel(root, p) // It cannot fail for a path below root.
-			if d.IsDir() || rel == "." || !strings.HasPrefix(rel, namePrefix) {
+			if d.IsDir() || rel == "." || !isWanted(rel) {
 				return nil
 			}
 
