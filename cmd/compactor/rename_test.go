@@ -49,7 +49,7 @@ func (l policyLake) rename(from, to string) {
 func (l policyLake) runAll() execution { return l.compactor("run", "--all", "-c", l.config) }
 
 func (l policyLake) snapshotsOf(name string) int {
-	l.ident = table.Identifier(strings.Split(name, "."))
+	l.ident = strings.Split(name, ".")
 	return len(l.load().Metadata().Snapshots())
 }
 

@@ -209,7 +209,7 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 		if err != nil {
 			return err
 		}
-		b.paths = s.filterOwned(ctx, b.paths, files, maxOutside)
+		b.paths = s.filterOwned(b.paths, files, maxOutside)
 		if b.paths, err = s.filterUnused(ctx, b.paths, files); err != nil {
 			return err
 		}
@@ -309,7 +309,7 @@ func (s *sweep) batches(ctx context.Context) iter.Seq2[batch, error] {
 //
 // The parameter files is the report. It gets the number of files outside the permitted directories, and up to
 // maxOutside of their paths.
-func (s *sweep) filterOwned(ctx context.Context, paths []string, files *result.FileSweep, maxOutside int) (own []string) {
+func (s *sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside int) (own []string) {
 	for _, p := range paths {
 		switch {
 		case s.storage.CheckScope(p) != nil:
