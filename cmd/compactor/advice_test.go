@@ -92,8 +92,8 @@ var (
 	mentionedFlag = regexp.MustCompile(`(?:^|[\s(])--([a-z][a-z0-9-]*)`)
 	// namedCommand matches the text before a flag that is part of a printed command.
 	namedCommand = regexp.MustCompile(`.*\b(compactor|aws) ([a-z0-9]+(?: [a-z]+)?)[^;,()\n]*$`)
-	// namedStep matches the text before a flag that is attributed to compact, as in "compact --rewrite-all".
-	namedStep = regexp.MustCompile(`\bcompact (?:with )?--(?:[^;,()\n]* --)?$`)
+	// namedStep matches the text before a flag that is attributed to a step, as in "compact --rewrite-all".
+	namedStep = regexp.MustCompile(`\b(compact|repair) (?:with )?--(?:[^;,()\n]* --)?$`)
 	// namedKey matches the text before a flag that is only an alternative to a configuration key.
 	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+(?: \(|, )--$`)
 )
@@ -145,8 +145,8 @@ func intendedCommands(t *testing.T, flags map[string][]string, file, before stri
 		}
 	}
 
-	if namedStep.MatchString(before) {
-		return []string{"compact"}
+	if m := namedStep.FindStringSubmatch(before); m != nil {
+		return []string{m[1]}
 	}
 
 	for prefix := file; prefix != ""; prefix = prefix[:len(prefix)-1] {

@@ -20,16 +20,18 @@ func TestMinIO_EveryStep(t *testing.T) {
 		name           string
 		ownCredentials bool
 		remoteSigning  bool
+		isOld          bool
 		orphansCode    int
 		orphansReason  string
 		uploadsLeft    int
 	}{
 		{name: "configured credentials", ownCredentials: true, orphansReason: "1 unfinished upload aborted"},
 		{name: "vended credentials", orphansReason: "s3:ListBucketMultipartUploads", uploadsLeft: 1},
-		{name: "remote signing", remoteSigning: true, orphansCode: 3, orphansReason: "does not sign list requests", uploadsLeft: 1},
+		{name: "remote signing", remoteSigning: true, orphansReason: "s3:ListBucketMultipartUploads", uploadsLeft: 1},
+		{name: "remote signing without lists", remoteSigning: true, isOld: true, orphansCode: 3, orphansReason: "does not sign list requests", uploadsLeft: 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: tc.remoteSigning}))
+			f := newFixtureOn(t, testenv.NewLakekeeper(t, testenv.LakekeeperOptions{RemoteSigning: tc.remoteSigning, IsOld: tc.isOld}))
 			rows := tabletest.Rows(t, tabletest.AppendFiles(t, f.create(), 6, 2))
 			if !tc.ownCredentials {
 				f.unsetS3Credentials()
