@@ -115,7 +115,8 @@ func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, 
 	switch {
 	case cannotOverwrite:
 		return fmt.Errorf("%w, because it cannot register a table with overwrite (%w); if it is backed by a SQL, Glue or Hive catalog, configure that "+
-			"catalog instead; otherwise stop the writers, %s, and then call register_table with %s: %w",
+			"catalog instead; otherwise stop the writers and repeat this command; only if it prints this message again, %s, "+
+			"and then call register_table with %s: %w",
 			catalog.ErrNotOverwritten, err, catalog.UnregisterAdvice, target.MetadataLocation(), outcome.ErrSkipped)
 	case status == http.StatusConflict:
 		return fmt.Errorf("%w (%w); if the table is protected, turn its protection off for the repair, and do not drop it: %w",
