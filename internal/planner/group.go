@@ -368,13 +368,17 @@ func (g Group) withinTempSpace() []Group {
 	}
 
 	var parts []Group
+	mergesFiles := false
 	g.isCutToSpace = true
 	for _, files := range g.pack(limit) {
-		if part, worthwhile := g.subgroup(files); worthwhile && (part.Outputs < len(files) || g.options.RewriteAll) {
+		part, worthwhile := g.subgroup(files)
+		merges := worthwhile && part.Outputs < len(files)
+		mergesFiles = mergesFiles || merges
+		if merges || g.options.RewriteAll {
 			parts = append(parts, part)
 		}
 	}
-	if len(parts) == 0 {
+	if !mergesFiles {
 		return []Group{g}
 	}
 	return parts
