@@ -122,6 +122,9 @@ func TestTypo_StopsOnlyTheDeletionsThatTheEntryWouldPrevent(t *testing.T) {
 		isStopped, warns bool
 	}{
 		"{match: hr.poeple, " + keepsAYear + "}":       {isStopped: true},
+		"{match: 'hr.poeple*', disabled: true}":        {isStopped: true},
+		"{match: 'hr.poe*', disabled: true}":           {isStopped: true},
+		"{match: 'hr.peot*', disabled: true}":          {},
 		"{match: hr.peple, disabled: true}":            {isStopped: true},
 		"{match: hr.poeple, expire: {retain_last: 1}}": {},
 		"{match: hr.peaple, " + keepsAYear + "}":       {warns: true},
@@ -135,4 +138,21 @@ func TestTypo_StopsOnlyTheDeletionsThatTheEntryWouldPrevent(t *testing.T) {
 		require.Equal(t, want.warns, strings.Contains(r.stderr, "resembles one whose snapshots expire"), entry)
 		require.Zero(t, l.compactor("compact", "hr.people", "--rewrite-all", "-c", l.config).code, entry)
 	}
+}
+
+func TestTypo_EntryOfDroppedLookalikeStopsNothing(t *testing.T) {
+	t.Parallel()
+	l := newPolicyLake(t, "{match: hr.events, "+keepsAYear+"}", false)
+	l.add("hr.event")
+	require.Equal(t, 2, l.runAll().code, "the entry looks like a typo")
+
+	l.add("hr.events")
+	require.Zero(t, l.runAll().code)
+	require.NoError(t, l.directCatalog.Client().DropTable(t.Context(), table.Identifier{"hr", "events"}))
+
+	l.ident = table.Identifier{"hr", "event"}
+	tabletest.AppendFiles(t, l.load(), 2, 1)
+	r := l.runAll()
+	require.Zero(t, r.code, r.stdout+r.stderr)
+	require.Equal(t, 1, l.snapshotsOf("hr.event"))
 }

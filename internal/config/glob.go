@@ -118,13 +118,30 @@ func LooksMisspelled(pattern, table string) bool {
 func CorrectTypo(pattern, table string) string {
 	parts, names := strings.Split(pattern, "."), strings.Split(table, ".")
 	for i := range min(len(parts), len(names)) {
-		if IsGlob(parts[i]) || !isSlipOf([]rune(strings.ToLower(parts[i])), []rune(strings.ToLower(names[i]))) {
+		part := correctName(parts[i], names[i])
+		if part == "" {
 			continue
 		}
-		corrected := strings.Join(slices.Concat(parts[:i], names[i:i+1], parts[i+1:]), ".")
+		corrected := strings.Join(slices.Concat(parts[:i], []string{part}, parts[i+1:]), ".")
 		if matchIgnoreCase(corrected, table) {
 			return corrected
 		}
+	}
+	return ""
+}
+
+// correctName returns one part of a pattern without the slip that keeps it from matching name, or "". The part may end in
+// an asterisk. Only swapped letters then count within the start of the name, because orders_* is no slip of order_items.
+func correctName(part, name string) string {
+	literal, isPrefix := strings.CutSuffix(part, "*")
+	typed, meant := []rune(strings.ToLower(literal)), []rune(strings.ToLower(name))
+	switch {
+	case IsGlob(literal):
+		return ""
+	case isSlipOf(typed, meant):
+		return name + part[len(literal):]
+	case isPrefix && len(typed) < len(meant) && isSlipOf(typed, meant[:len(typed)]):
+		return string([]rune(name)[:len(typed)]) + "*"
 	}
 	return ""
 }

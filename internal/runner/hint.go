@@ -83,6 +83,8 @@ type hint struct {
 	Examined int64 `json:"examined,omitempty"`
 	// Known is the name under which an entry of the configuration has last applied to the table; see trackName.
 	Known knownName `json:"known_as,omitzero"`
+	// Lookalikes has the entries that resemble the table's name, but were seen to match another table.
+	Lookalikes []knownName `json:"lookalikes,omitempty"`
 
 	// renamed has the entries that name the table by an earlier name, and match no table.
 	renamed []config.NearMiss

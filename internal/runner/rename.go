@@ -23,12 +23,39 @@ type knownName struct {
 	UUID string `json:"table-uuid"`
 }
 
-// formerEntries returns the entries that name the table by an earlier name, and match no table. h may be nil.
-func (h *hint) formerEntries() []config.NearMiss {
-	if h == nil {
-		return nil
+// missedEntries returns the patterns that match no table, but may have been meant for this one.
+func (t Target) missedEntries() []config.NearMiss {
+	if t.hint == nil {
+		return t.Runner.nearMisses
 	}
-	return h.renamed
+	uuid := catalog.IdentityOf(t.Table).UUID()
+	return slices.DeleteFunc(slices.Concat(t.Runner.nearMisses, t.hint.renamed), func(miss config.NearMiss) bool {
+		return miss.Kind == config.Typo && slices.Contains(t.hint.Lookalikes, knownName{Name: miss.Pattern, UUID: uuid})
+	})
+}
+
+// trackLookalikes records the entries that could be typos of the table's name, but name another table. They then stop
+// nothing once that table is dropped.
+func (t Target) trackLookalikes(ctx context.Context, entries []*config.TablePolicy, current knownName) {
+	var lookalikes []knownName
+	for _, entry := range entries {
+		if config.CorrectTypo(entry.Match, current.Name) == "" {
+			continue
+		}
+		lookalike := knownName{Name: entry.Match, UUID: current.UUID}
+		isOthers := slices.Contains(t.hint.Lookalikes, lookalike)
+		if !isOthers {
+			isOthers, _ = t.Runner.lookUpPattern(ctx, entry.Match)
+		}
+		if isOthers {
+			lookalikes = append(lookalikes, lookalike)
+		}
+	}
+
+	if !slices.Equal(lookalikes, t.hint.Lookalikes) {
+		t.hint.Lookalikes = lookalikes
+		t.hint.isDirty = true
+	}
 }
 
 // trackName finds the entries that a rename has left without their table, which then stop the table's deletions. If
@@ -45,6 +72,8 @@ func (t Target) trackName(ctx context.Context, j Job) {
 	t.loadHint(ctx)
 
 	current := knownName{Name: policyName(t.Table.Identifier()), UUID: catalog.IdentityOf(t.Table).UUID()}
+	t.trackLookalikes(ctx, entries, current)
+
 	hasEntry := false
 	for _, entry := range entries {
 		isCurrent := r.Config.Matches(entry.Match, current.Name)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -151,8 +150,7 @@ func (t Target) IsScheduled() bool { return !t.explicit }
 // properties, and nothing else. See [config.Config.CheckTable] and [config.Config.CheckIgnored].
 func (t Target) ValidateProperties(section string) error {
 	cfg, name, props := t.Runner.Config, policyName(t.Table.Identifier()), t.Table.Properties()
-	misses := slices.Concat(t.Runner.nearMisses, t.hint.formerEntries())
-	if err := cmp.Or(cfg.CheckTable(name, props, section), cfg.CheckIgnored(name, props, section, misses)); err != nil {
+	if err := cmp.Or(cfg.CheckTable(name, props, section), cfg.CheckIgnored(name, props, section, t.missedEntries())); err != nil {
 		return outcome.Mark(outcome.ErrUsage, err)
 	}
 	return nil

@@ -61,8 +61,8 @@ var settingsGuards = []guard{
 	},
 	{
 		name:        "a rename does not drop a table's retention",
-		file:        "internal/runner/target.go",
-		snippet:     "t.hint.formerEntries()",
+		file:        "internal/runner/rename.go",
+		snippet:     "t.hint.renamed",
 		replacement: "nil",
 		test:        "TestRename_KeepsTheRetention",
 		pkg:         "cmd/compactor",
