@@ -99,7 +99,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Report, error) {
 
 // checkVersion returns either a report, or a newer version of the table that must be checked instead.
 func checkVersion(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (rep Report, newer *table.Table, _ error) {
-	src, err := newSource(ctx, tbl, o, contents)
+	src, err := newSource(ctx, newTableInfo(tbl), o, contents)
 	if err != nil {
 		return rep, nil, err
 	}

@@ -140,25 +140,48 @@ func (l LostRows) query() string {
 
 // checkLostDeletes returns the findings for a snapshot that is the head of a branch. Only a branch can be corrected.
 func checkLostDeletes(ctx context.Context, t *tableInfo, list manifestList) (findings []Finding) {
-	for name, ref := range t.tbl.Metadata().Refs() {
-		if ref.SnapshotRefType != table.BranchRef || ref.SnapshotID != list.snapshot.SnapshotID {
-			continue
-		}
-		lost, err := FindLostDeletes(ctx, branchview.Table(t.tbl, name), LostDeleteOptions{})
-		if err != nil {
-			return []Finding{list.subject.unchecked(err)}
-		}
-		mayHeal := !slices.ContainsFunc(lost, needsOperator) // A compaction heals all or none.
-		for _, l := range lost {
-			f := t.entrySubject(l.deletes.liveEntry).problem(LostDelete, "it %s", l.describe()).asRepairable()
-			f.Rows = new(int64(len(l.Positions)))
-			f.rowQuery = l.query()
-			f.mayHeal = mayHeal
-			findings = append(findings, f)
-		}
-		break
+	name, isSuspect := t.suspectBranches[list.snapshot.SnapshotID]
+	if !isSuspect {
+		return nil
+	}
+	lost, err := FindLostDeletes(ctx, branchview.Table(t.tbl, name), LostDeleteOptions{})
+	if err != nil {
+		return []Finding{list.subject.unchecked(err)}
+	}
+
+	mayHeal := !slices.ContainsFunc(lost, needsOperator) // A compaction heals all or none.
+	for _, l := range lost {
+		f := t.entrySubject(l.deletes.liveEntry).problem(LostDelete, "it %s", l.describe()).asRepairable()
+		f.Rows = new(int64(len(l.Positions)))
+		f.rowQuery = l.query()
+		f.mayHeal = mayHeal
+		findings = append(findings, f)
 	}
 	return findings
+}
+
+// MayHaveLostDeletes returns the IDs of the snapshots in which FindLostDeletes can find anything. It saves a caller with many
+// branches from walking the history of each.
+func MayHaveLostDeletes(meta table.Metadata) map[int64]bool {
+	var pending []int64
+	children := map[int64][]int64{}
+	for _, s := range meta.Snapshots() {
+		if s.ParentSnapshotID != nil {
+			children[*s.ParentSnapshotID] = append(children[*s.ParentSnapshotID], s.SnapshotID)
+		}
+		if mayLoseDeletes(&s) {
+			pending = append(pending, s.SnapshotID)
+		}
+	}
+
+	suspects := map[int64]bool{}
+	for ; len(pending) > 0; pending = pending[1:] {
+		if id := pending[0]; !suspects[id] {
+			suspects[id] = true
+			pending = append(pending, children[id]...)
+		}
+	}
+	return suspects
 }
 
 // lostDeleteSearch is the state of FindLostDeletes.

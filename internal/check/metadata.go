@@ -13,15 +13,26 @@ import (
 	"compactor/internal/iceberg/branchview"
 )
 
-// Metadata returns the errors that Table would find in the manifest list and the manifests of a snapshot, and an
+// MetadataChecker checks snapshots of one version of a table. They share the work that depends on the length of its history.
+type MetadataChecker struct {
+	info    *tableInfo
+	putBack []Finding
+}
+
+// NewMetadataChecker returns a checker for the snapshots of tbl.
+func NewMetadataChecker(tbl *table.Table) MetadataChecker {
+	return MetadataChecker{info: newTableInfo(tbl), putBack: checkPutBack(branchview.Main(tbl), nil)}
+}
+
+// Check returns the errors that Table would find in the manifest list and the manifests of a snapshot, and an
 // unfinished repair that endangers files. The findings have no fixes. It sends no request for data or delete files.
 // If skips is not nil, it selects the manifests to leave out. It finds nothing in a snapshot
 // that is too large for memory bytes.
 //
 // The caller must confirm that the snapshot has not expired during the call.
-func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, skips func(iceberg.ManifestFile) bool, memory int64) ([]Finding, error) {
+func (c MetadataChecker) Check(ctx context.Context, snapshot *table.Snapshot, skips func(iceberg.ManifestFile) bool, memory int64) ([]Finding, error) {
 	o := Options{Memory: memory, metadataOnly: true, skips: skips}.withDefaults()
-	src, err := newSource(ctx, tbl, o, newContentReader(o))
+	src, err := newSource(ctx, c.info, o, newContentReader(o))
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +44,7 @@ func Metadata(ctx context.Context, tbl *table.Table, snapshot *table.Snapshot, s
 		return nil, err
 	}
 
-	findings = append(findings, checkPutBack(branchview.Main(tbl), nil)...)
+	findings = append(findings, c.putBack...)
 	slices.SortFunc(findings, compareFindings)
 	for _, f := range findings {
 		if f.Kind == Unchecked && !errors.Is(f.Err, errMemory) {

@@ -35,7 +35,8 @@ type source struct {
 	coverage *coverage
 }
 
-func newSource(ctx context.Context, tbl *table.Table, o Options, contents *contentReader) (*source, error) {
+func newSource(ctx context.Context, info *tableInfo, o Options, contents *contentReader) (*source, error) {
+	tbl := info.tbl
 	reader, err := manifest.NewReader(ctx, tbl)
 	if err != nil {
 		return nil, err
@@ -45,7 +46,7 @@ func newSource(ctx context.Context, tbl *table.Table, o Options, contents *conte
 		return nil, err
 	}
 	return &source{
-		info: newTableInfo(tbl), files: files, reader: reader,
+		info: info, files: files, reader: reader,
 		sizes: newSizeIndex(tbl, files, o.Memory), contents: contents,
 		coverage: &coverage{maxFindings: o.Memory / memoryPerFinding, skipped: map[string]bool{}},
 	}, nil

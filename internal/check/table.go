@@ -19,11 +19,13 @@ import (
 type tableInfo struct {
 	tbl       *table.Table
 	snapshots map[int64]*table.Snapshot
-	replacing map[int64]bool                  // the snapshots of commits that removed rows from a retained snapshot
-	detached  map[int64]bool                  // see detachedSnapshots
-	specs     map[int32]iceberg.PartitionSpec // only the supported specs
-	schema    *iceberg.Schema
-	columns   fileColumns
+	replacing map[int64]bool // the snapshots of commits that removed rows from a retained snapshot
+	detached  map[int64]bool // see detachedSnapshots
+	// suspectBranches names a branch that MayHaveLostDeletes, by the ID of its head.
+	suspectBranches map[int64]string
+	specs           map[int32]iceberg.PartitionSpec // only the supported specs
+	schema          *iceberg.Schema
+	columns         fileColumns
 }
 
 func newTableInfo(tbl *table.Table) *tableInfo {
@@ -38,9 +40,16 @@ func newTableInfo(tbl *table.Table) *tableInfo {
 	replacing := history.NewCommits(tbl.Metadata()).Complete(tbl.Metadata().Snapshots(), func(s *table.Snapshot) bool {
 		return s.ParentSnapshotID != nil && snapshots[*s.ParentSnapshotID] != nil && history.MayReplaceRows(s)
 	})
+	suspects := MayHaveLostDeletes(tbl.Metadata())
+	suspectBranches := map[int64]string{}
+	for name, ref := range tbl.Metadata().Refs() {
+		if ref.SnapshotRefType == table.BranchRef && suspects[ref.SnapshotID] {
+			suspectBranches[ref.SnapshotID] = name
+		}
+	}
 	return &tableInfo{
 		tbl: tbl, snapshots: snapshots, replacing: replacing, detached: detachedSnapshots(tbl.Metadata()),
-		specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl),
+		specs: specs, schema: tbl.Schema(), columns: newFileColumns(tbl), suspectBranches: suspectBranches,
 	}
 }
 

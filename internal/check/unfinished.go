@@ -143,7 +143,7 @@ func checkRepairRecord(ctx context.Context, src *source, latest *table.Table, o 
 		if !isRecorded[s.SnapshotID] {
 			continue
 		}
-		findings, err := Metadata(ctx, latest, &s, nil, o.Memory)
+		findings, err := NewMetadataChecker(latest).Check(ctx, &s, nil, o.Memory)
 		switch {
 		case err != nil:
 			return []Finding{subject.unchecked(err)}

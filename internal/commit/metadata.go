@@ -47,9 +47,28 @@ func (c *Committer) CheckMetadata(ctx context.Context, tbl *table.Table, where s
 	skips := func(m iceberg.ManifestFile) bool {
 		return checked.Contains(m) || (selection != nil && !manifest.HasDeletes(m) && !selection.AdmitsManifest(m))
 	}
+	return c.checkHead(ctx, check.NewMetadataChecker(tbl), head, skips)
+}
 
+// CheckBranches is like CheckMetadata for all manifests of several branches, which are views of the same version of a table.
+func (c *Committer) CheckBranches(ctx context.Context, branches []*table.Table) error {
+	if len(branches) == 0 {
+		return nil
+	}
+	checker := check.NewMetadataChecker(branches[0])
+	for _, branch := range branches {
+		if head := branch.CurrentSnapshot(); head != nil {
+			if err := c.checkHead(ctx, checker, head, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *Committer) checkHead(ctx context.Context, checker check.MetadataChecker, head *table.Snapshot, skips func(iceberg.ManifestFile) bool) error {
 	// The step's plan may hold the other half of the memory.
-	findings, err := check.Metadata(ctx, tbl, head, skips, c.cfg.Memory/2)
+	findings, err := checker.Check(ctx, head, skips, c.cfg.Memory/2)
 	if err != nil {
 		return fmt.Errorf("check the metadata of %s: %w", c.Name(), err)
 	}

@@ -192,9 +192,9 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 // The first holder is the current snapshot.
 func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]table.Snapshot) {
 	grouped := map[int64]bool{}
-	add := func(h Holder, holds func(id int64) bool) {
+	add := func(h Holder, candidates []table.Snapshot, holds func(id int64) bool) {
 		var group []table.Snapshot
-		for _, s := range tbl.Metadata().Snapshots() {
+		for _, s := range candidates {
 			if !grouped[s.SnapshotID] && holds(s.SnapshotID) {
 				grouped[s.SnapshotID] = true
 				group = append(group, s)
@@ -204,17 +204,22 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 		groups = append(groups, group)
 	}
 
+	all := tbl.Metadata().Snapshots()
 	current := tbl.CurrentSnapshot()
-	add(Holder{Kind: heldByCurrent}, func(id int64) bool { return current != nil && id == current.SnapshotID })
+	add(Holder{Kind: heldByCurrent}, all, func(id int64) bool { return current != nil && id == current.SnapshotID })
 	refs := maps.Collect(tbl.Metadata().Refs())
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
 		ref := refs[name]
-		add(Holder{Kind: string(ref.SnapshotRefType), Name: name}, func(id int64) bool { return id == ref.SnapshotID && !o.Expiring[id] })
+		var head []table.Snapshot
+		if s := tbl.SnapshotByID(ref.SnapshotID); s != nil {
+			head = append(head, *s)
+		}
+		add(Holder{Kind: string(ref.SnapshotRefType), Name: name}, head, func(id int64) bool { return !o.Expiring[id] })
 	}
-	add(Holder{Kind: heldBySetting, Name: o.BlockedBy}, func(int64) bool { return o.BlockedBy != "" })
-	add(Holder{Kind: heldByRetention}, func(id int64) bool { return !o.Expiring[id] && !o.ForStreams[id] })
-	add(Holder{Kind: heldByStream}, func(id int64) bool { return !o.Expiring[id] })
-	add(Holder{Kind: heldByNothing}, func(int64) bool { return true })
+	add(Holder{Kind: heldBySetting, Name: o.BlockedBy}, all, func(int64) bool { return o.BlockedBy != "" })
+	add(Holder{Kind: heldByRetention}, all, func(id int64) bool { return !o.Expiring[id] && !o.ForStreams[id] })
+	add(Holder{Kind: heldByStream}, all, func(id int64) bool { return !o.Expiring[id] })
+	add(Holder{Kind: heldByNothing}, all, func(int64) bool { return true })
 	t.holders = append(t.holders, Holder{Kind: heldOutside})
 	return groups
 }

@@ -269,12 +269,7 @@ func (e *expiration) plan(ctx context.Context, tbl *table.Table) (plan expiratio
 	}
 
 	// Keep the history while a remaining branch has invalid metadata, because a rollback may be its only fix.
-	for _, branch := range affectedBranches(tbl, plan) {
-		if err := committer.CheckMetadata(ctx, branch, "", nil); err != nil {
-			return plan, files, err
-		}
-	}
-	return plan, files, nil
+	return plan, files, committer.CheckBranches(ctx, affectedBranches(tbl, plan))
 }
 
 // affectedBranches returns the branches that remain after plan and may lose history to it. Each branch is returned as a
@@ -298,8 +293,9 @@ func (e *expiration) rejectLostDeletes(ctx context.Context, tbl *table.Table, pl
 	if !slices.ContainsFunc(plan.snapshots, func(s table.Snapshot) bool { return s.SequenceNumber >= e.checkedSequence }) {
 		return nil
 	}
+	suspects := check.MayHaveLostDeletes(tbl.Metadata())
 	for _, branch := range affectedBranches(tbl, plan) {
-		if branchview.Name(branch) == e.opts.HealedBranch {
+		if head := branch.CurrentSnapshot(); head == nil || !suspects[head.SnapshotID] || branchview.Name(branch) == e.opts.HealedBranch {
 			continue
 		}
 		if err := check.RejectLostDeletes(ctx, branch, check.LostDeleteOptions{After: e.checkedSequence}); err != nil {
