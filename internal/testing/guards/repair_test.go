@@ -193,7 +193,7 @@ var repairGuards = []guard{
 		name:        "repointing a REST catalog confirms the entry",
 		file:        "internal/catalog/rest/repoint.go",
 		snippet:     `if err == nil && location != from {`,
-		replacement: `if false {`,
+		replacement: `if err == nil && location != from && false {`,
 		test:        "TestRepoint_ConfirmsTheVersionUnderTheClaim",
 		pkg:         "cmd/compactor",
 	},
