@@ -201,8 +201,7 @@ var rewriteGuards = []guard{
 		file:        "internal/parquet/audit/check.go",
 		snippet:     "hasher.scanChunks(ctx, f, group, f.leaves,",
 		replacement: "hasher.scanChunks(ctx, f, group, slices.DeleteFunc(slices.Clone(f.leaves), func(n *node) bool { return hasher != nil && !hasher.needs(n) }),",
-		test:        "TestVerify_SkipsInputWithCorruptCopiedPage",
-		pkg:         "internal/engine",
+		test:        "TestCheck_ComparesCopyWithSource/corrupt_page",
 	},
 	{
 		name:        "a corrupt page does not keep the other files from being merged",
