@@ -27,9 +27,9 @@ var catalogGuards = []guard{
 	},
 	{
 		name:        "a rejected commit keeps the files of a version that only storage has",
-		file:        "internal/gc/rejected.go",
-		snippet:     "return who == otherCatalog",
-		replacement: "return who < nobody",
+		file:        "internal/gc/otherusers.go",
+		snippet:     "if err != nil || u.unresolvedFiles.contains(path) {",
+		replacement: "if err != nil {",
 		test:        "TestRejected_AppliedCommitKeepsItsFiles",
 		pkg:         "internal/commit",
 	},
