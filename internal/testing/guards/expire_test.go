@@ -189,9 +189,9 @@ var expireGuards = []guard{
 	},
 	{
 		name:        "a record that cannot be read may name a lost tag",
-		file:        "internal/step/expire/expire.go",
-		snippet:     "err = e.cleanup.Resume(",
-		replacement: "_ = e.cleanup.Resume(",
+		file:        "internal/gc/cleanup_record.go",
+		snippet:     "record.Read(ctx, &pending); errors.Is(err, records.ErrInvalid) {",
+		replacement: "record.Read(ctx, &pending); err != nil {",
 		test:        "TestCleanup_FailedReadHidesNoLostTag",
 		pkg:         "internal/gc",
 	},
