@@ -30,7 +30,7 @@ const (
 	// Smaller pages are not worth a trial, and their ratios vary too much.
 	minEffortBytes = 2 << 10
 	// A large page is tried as a whole only if its last effortSampleBytes give hope.
-	effortSampleBytes = 16 << 10
+	effortSampleBytes = 32 << 10
 
 	// The number of pages between trials. It grows while the full level keeps winning.
 	minTrialInterval     = 8
@@ -69,7 +69,7 @@ func (p *CodecPool) EncodeWith(e *Effort, c Codec, dst, src []byte) ([]byte, err
 	if err != nil || e.method == fullLevel {
 		return out, err
 	}
-	if ratio := float64(len(out)-len(dst)) / float64(len(src)); math.Abs(ratio/e.ratio-1) <= maxRatioDrift {
+	if math.Abs(ratioOf(out, dst, src)/e.ratio-1) <= maxRatioDrift {
 		return out, nil
 	}
 
@@ -78,6 +78,9 @@ func (p *CodecPool) EncodeWith(e *Effort, c Codec, dst, src []byte) ([]byte, err
 	e.untilTrial = minTrialInterval
 	return p.encodeZstd(out[:len(dst)], src)
 }
+
+// ratioOf returns the compression ratio of src, whose frame was appended to dst to give out.
+func ratioOf(out, dst, src []byte) float64 { return float64(len(out)-len(dst)) / float64(len(src)) }
 
 // EncodeRoughly is like Encode for a caller that only compares sizes. It may use a lower level.
 func (p *CodecPool) EncodeRoughly(c Codec, dst, src []byte) ([]byte, error) {
@@ -91,7 +94,7 @@ func (p *CodecPool) isDefaultZstd(c Codec) bool {
 	return c == Zstd && p.levelOf(Zstd) == DefaultZstdLevel
 }
 
-// tryMethods appends src at the full level, and chooses the method for the next pages.
+// tryMethods appends a frame with src, and chooses the method for the next pages.
 func (p *CodecPool) tryMethods(e *Effort, dst, src []byte) ([]byte, error) {
 	candidates := []zstdMethod{huffmanOnly, lowestLevel}
 	if len(src) > 2*effortSampleBytes {
@@ -101,13 +104,23 @@ func (p *CodecPool) tryMethods(e *Effort, dst, src []byte) ([]byte, error) {
 			return nil, err
 		}
 		dst, candidates = sampled[:len(dst)], rest
+
+		// A column of a few pages could not repay a trial on a whole page, so the sample decides at first.
+		if e.interval == 0 && len(candidates) > 0 {
+			out, err := p.encodeZstdBy(candidates[0], dst, src)
+			if err != nil {
+				return nil, err
+			}
+			*e = Effort{method: candidates[0], interval: minTrialInterval, untilTrial: minTrialInterval, ratio: ratioOf(out, dst, src)}
+			return out, nil
+		}
 	}
 
 	out, candidates, err := p.compareMethods(candidates, dst, src)
 	if err != nil {
 		return nil, err
 	}
-	*e = Effort{interval: min(max(minTrialInterval, 4*e.interval), maxTrialInterval), ratio: float64(len(out)-len(dst)) / float64(len(src))}
+	*e = Effort{interval: min(max(minTrialInterval, 4*e.interval), maxTrialInterval), ratio: ratioOf(out, dst, src)}
 	if len(candidates) > 0 {
 		e.method = candidates[0]
 		e.interval = cheaperTrialInterval
