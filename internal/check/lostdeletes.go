@@ -163,25 +163,7 @@ func checkLostDeletes(ctx context.Context, t *tableInfo, list manifestList) (fin
 // MayHaveLostDeletes returns the IDs of the snapshots in which FindLostDeletes can find anything. It saves a caller with many
 // branches from walking the history of each.
 func MayHaveLostDeletes(meta table.Metadata) map[int64]bool {
-	var pending []int64
-	children := map[int64][]int64{}
-	for _, s := range meta.Snapshots() {
-		if s.ParentSnapshotID != nil {
-			children[*s.ParentSnapshotID] = append(children[*s.ParentSnapshotID], s.SnapshotID)
-		}
-		if mayLoseDeletes(&s) {
-			pending = append(pending, s.SnapshotID)
-		}
-	}
-
-	suspects := map[int64]bool{}
-	for ; len(pending) > 0; pending = pending[1:] {
-		if id := pending[0]; !suspects[id] {
-			suspects[id] = true
-			pending = append(pending, children[id]...)
-		}
-	}
-	return suspects
+	return history.WithDescendants(meta, mayLoseDeletes)
 }
 
 // lostDeleteSearch is the state of FindLostDeletes.

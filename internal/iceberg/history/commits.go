@@ -97,15 +97,7 @@ func (c Commits) Complete(snapshots []table.Snapshot, isSelected func(*table.Sna
 			neighbors[*parent] = append(neighbors[*parent], id)
 		}
 	}
-
-	ids := map[int64]bool{}
-	for ; len(pending) > 0; pending = pending[1:] {
-		if id := pending[0]; !ids[id] {
-			ids[id] = true
-			pending = append(pending, neighbors[id]...)
-		}
-	}
-	return ids
+	return reachable(pending, neighbors)
 }
 
 // CommittedAncestry is like Ancestry, but yields only the last snapshot of each commit. These are the states

@@ -38,6 +38,33 @@ func Current(meta table.Metadata) (snapshots []table.Snapshot) {
 	return snapshots
 }
 
+// WithDescendants returns the IDs of the selected snapshots, and of all snapshots that have one of them in their Ancestry.
+func WithDescendants(meta table.Metadata, isSelected func(*table.Snapshot) bool) map[int64]bool {
+	var selected []int64
+	children := map[int64][]int64{}
+	for _, s := range meta.Snapshots() {
+		if s.ParentSnapshotID != nil {
+			children[*s.ParentSnapshotID] = append(children[*s.ParentSnapshotID], s.SnapshotID)
+		}
+		if isSelected(&s) {
+			selected = append(selected, s.SnapshotID)
+		}
+	}
+	return reachable(selected, children)
+}
+
+// reachable returns the IDs in pending, and all IDs to which edges lead from them.
+func reachable(pending []int64, edges map[int64][]int64) map[int64]bool {
+	ids := map[int64]bool{}
+	for ; len(pending) > 0; pending = pending[1:] {
+		if id := pending[0]; !ids[id] {
+			ids[id] = true
+			pending = append(pending, edges[id]...)
+		}
+	}
+	return ids
+}
+
 // longHistory is the number of snapshots above which reading all of them takes over a hundred requests.
 const longHistory = 50
 
