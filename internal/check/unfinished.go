@@ -138,12 +138,13 @@ func checkRepairRecord(ctx context.Context, src *source, latest *table.Table, o 
 		return nil
 	}
 
+	checker := NewMetadataChecker(latest)
 	isRecorded := history.IDSet(recorded)
 	for _, s := range slices.Backward(FindBrokenHistory(latest.Metadata(), Damage{Unreadable: recorded}).Required) {
 		if !isRecorded[s.SnapshotID] {
 			continue
 		}
-		findings, err := NewMetadataChecker(latest).Check(ctx, &s, nil, o.Memory)
+		findings, err := checker.Check(ctx, &s, nil, o.Memory)
 		switch {
 		case err != nil:
 			return []Finding{subject.unchecked(err)}

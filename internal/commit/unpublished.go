@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -50,15 +51,15 @@ func CheckPublished(tbl *table.Table, keys bookmark.Keys) error {
 func unpublishedBranch(meta table.Metadata) string {
 	const wait = "branch %[1]q is ahead of main, and could not be published after a commit; waiting until it is published or dropped%[2]s; " +
 		"if your jobs reuse the branch without replacing it, set the table property compactor.branch=%[1]s to compact it instead"
-	main := history.NewMainline(meta)
+	main := sync.OnceValue(func() history.Mainline { return history.NewMainline(meta) }) // Most tables have no other branch.
 	refs := maps.Collect(meta.Refs())
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
-		if refs[name].SnapshotRefType != table.BranchRef {
+		if name == table.MainBranch || refs[name].SnapshotRefType != table.BranchRef {
 			continue
 		}
 
 		// Only the commits of other writers count as writes, not those of compactor.
-		ahead, _ := main.Ahead(meta.SnapshotByID(refs[name].SnapshotID))
+		ahead, _ := main().Ahead(meta.SnapshotByID(refs[name].SnapshotID))
 		switch first := slices.IndexFunc(ahead, func(s *table.Snapshot) bool { return history.StepOf(s) == "" }); {
 		case first >= 0 && time.Now().Before(publishDeadline(ahead[first])):
 			return fmt.Sprintf(wait, name, ", or until "+publishDeadline(ahead[first]).Format(time.RFC3339))
