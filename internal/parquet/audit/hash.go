@@ -37,7 +37,7 @@ type columnHasher struct {
 	window     *window  // nil unless the rows are hashed in windows
 	firstRow   int64    // position of the row at index 0 of the lane
 	row        int      // the last that has received an entry
-	state      uint64   // of that row's entries so far
+	position   uint64   // of that entry within its row
 	hashes     []uint64 // of the values of the current page or dictionary
 	dictionary *values  // whose hashes are in hashes, or nil
 }
@@ -111,11 +111,18 @@ func (c *columnHasher) forChunk(h *rowHasher) *columnHasher {
 func (c *columnHasher) add(rep uint8, hash uint64) {
 	if rep == 0 {
 		c.row++
-		c.state = hash
+		c.position = 0
 	} else {
-		c.state = mix(c.state*golden + hash + uint64(rep))
+		c.position++
+		hash = hashLaterEntry(hash, c.position, rep)
 	}
-	c.rows[c.row] += c.state
+	c.rows[c.row] += hash
+}
+
+// hashLaterEntry ties the hash of an entry that continues a row to its place in that row. It does not depend on the earlier
+// entries, so the CPU can work on several at once.
+func hashLaterEntry(hash, position uint64, rep uint8) uint64 {
+	return mix(hash + (position<<8|uint64(rep))*golden)
 }
 
 // addNull adds an entry for which the file stores no value.
@@ -138,6 +145,10 @@ func (c *columnHasher) addPage(leaf *node, p *page) {
 		}
 		if leaf.rep == 0 && leaf.def == 1 && p.present > 0 && c.inherit == nil {
 			c.addNullable(p)
+			return
+		}
+		if leaf.rep > 0 && c.inherit == nil {
+			c.addRepeated(leaf, p)
 			return
 		}
 	}
@@ -190,6 +201,31 @@ func (c *columnHasher) addNullable(p *page) {
 		hash := hashes[p.valueIndex(min(next, last))]
 		rows[i] += null + (hash-null)*uint64(def)
 		next += int(def)
+	}
+}
+
+// addRepeated is the fast path for a column in a list or a map.
+func (c *columnHasher) addRepeated(leaf *node, p *page) {
+	present := 0
+	hashOf := func(def uint8) uint64 {
+		if def < leaf.def {
+			return c.nulls[min(int(def), len(c.nulls)-1)]
+		}
+		present++
+		return c.hashes[p.valueIndex(present-1)]
+	}
+
+	for i := 0; i < len(p.rep); {
+		c.add(p.rep[i], hashOf(p.def[i]))
+
+		var sum uint64
+		position := c.position
+		for i++; i < len(p.rep) && p.rep[i] != 0; i++ {
+			position++
+			sum += hashLaterEntry(hashOf(p.def[i]), position, p.rep[i])
+		}
+		c.position = position
+		c.rows[c.row] += sum
 	}
 }
 

@@ -79,6 +79,14 @@ type page struct {
 // batchLen returns the number of entries in the batch.
 func (p *page) batchLen() int { return p.to - p.from }
 
+// batchRows returns the number of rows that start in the batch.
+func (p *page) batchRows() int {
+	if p.chunk.leaf.rep == 0 {
+		return p.batchLen()
+	}
+	return bytes.Count(p.rep, []byte{0})
+}
+
 func (p *page) isFirstBatch() bool { return p.from == 0 }
 func (p *page) isLastBatch() bool  { return p.to == p.entries() }
 
@@ -104,7 +112,7 @@ type chunkReader struct {
 	dictionaryPage  *storedPage // nil if there is none
 	dictionaryHash  uint64      // 0 until dictionaryDigest has computed it
 	dictionary      *values     // nil until dictionaryPage is decoded
-	// skips, if not nil, returns how many pages from the given one on next passes over. They must not be in a list.
+	// skips, if not nil, returns how many pages from the given one on next passes over. Their rows must be known; see rowsOf.
 	skips    func(*page) int
 	releases []func()
 
@@ -308,7 +316,7 @@ func (r *chunkReader) next() (*page, error) {
 			break
 		}
 		for i := range skipped {
-			r.rows += int64(skipped[i].entries())
+			r.rows += r.rowsOf(&skipped[i])
 		}
 		r.decoded += len(skipped)
 	}
@@ -331,18 +339,26 @@ func (r *chunkReader) next() (*page, error) {
 		r.decoded++
 	}
 
-	switch {
-	case r.leaf.rep == 0:
-		r.rows += int64(p.batchLen())
-	case len(p.rep) > 0 && p.rep[0] != 0 && r.rows == 0:
+	if len(p.rep) > 0 && p.rep[0] != 0 && r.rows == 0 {
 		return nil, corruptf("column chunk starts in the middle of a row")
-	default:
-		r.rows += int64(bytes.Count(p.rep, []byte{0}))
 	}
+	r.rows += int64(p.batchRows())
 	if r.rows > r.totalRows {
 		return nil, r.rowCountError()
 	}
 	return p, nil
+}
+
+// rowsOf returns the number of rows in a page without decoding it, or 0 if only its levels can tell. That is the case in a
+// list, unless the page is the whole chunk.
+func (r *chunkReader) rowsOf(p *storedPage) int64 {
+	switch {
+	case r.leaf.rep == 0:
+		return int64(p.entries())
+	case len(r.stored) == 1 && p.entries() > 0:
+		return r.totalRows
+	}
+	return 0
 }
 
 // peek returns the next data page without decoding it.
@@ -522,12 +538,13 @@ func readLevels(dst []uint8, src *runReader[uint8], maxLevel uint8, n int) ([]ui
 		return nil, err
 	}
 
-	// Counting is much faster than a loop, and most columns have two levels.
-	if maxLevel == 1 && bytes.Count(levels, []byte{0})+bytes.Count(levels, []byte{1}) == n {
-		return levels, nil
+	// Counting is much faster than a loop, and most entries have the highest levels.
+	valid := 0
+	for level := int(maxLevel); level >= 0 && valid < n; level-- {
+		valid += bytes.Count(levels, []byte{uint8(level)})
 	}
-	if highest := slices.Max(levels); highest > maxLevel {
-		return nil, corruptf("level %d exceeds the maximum %d", highest, maxLevel)
+	if valid < n {
+		return nil, corruptf("level %d exceeds the maximum %d", slices.Max(levels), maxLevel)
 	}
 	return levels, nil
 }

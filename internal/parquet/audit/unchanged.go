@@ -68,10 +68,10 @@ func (h *rowHasher) ownHasher(leaf *node) *columnHasher {
 	return nil
 }
 
-// pageHasher returns the hasher of a column whose pages can be left out of a checksum, and otherwise nil. Only the
-// levels tell how many rows a page of a list has, and the nulls of row lineage stand for other values in each file.
+// pageHasher returns the hasher of a column whose pages can be left out of a checksum, and otherwise nil. The nulls of
+// row lineage stand for other values in each file.
 func (h *rowHasher) pageHasher(leaf *node) *columnHasher {
-	if c := h.ownHasher(leaf); c != nil && h.entry.Unchanged != nil && leaf.rep == 0 && c.inherit == nil {
+	if c := h.ownHasher(leaf); c != nil && h.entry.Unchanged != nil && c.inherit == nil {
 		return c
 	}
 	return nil
@@ -81,23 +81,24 @@ func (h *rowHasher) pageHasher(leaf *node) *columnHasher {
 // pages from p on that it has recorded, which need not be decoded.
 func (h *rowHasher) recordMoved(p *page, claims RowGroup) (pages int) {
 	c := h.pageHasher(p.chunk.leaf)
-	if c == nil || p.entries() == 0 {
+	rows := p.chunk.rowsOf(p.storedPage)
+	if c == nil || rows == 0 {
 		return 0
 	}
 	if !claims.IsMoved(p.body) {
-		if d := p.chunk.dictionaryPage; d != nil && p.chunk.decoded == 0 && claims.BecamePage != nil && claims.BecamePage(d.body) {
+		if d := p.chunk.dictionaryPage; d != nil && p.chunk.leaf.rep == 0 && p.chunk.decoded == 0 && claims.BecamePage != nil && claims.BecamePage(d.body) {
 			return h.recordUnique(p)
 		}
 		return 0
 	}
 	from := h.firstRow + p.firstRow
-	if h.entry.deletedIn(from, from+int64(p.entries())) > 0 {
+	if h.entry.deletedIn(from, from+rows) > 0 {
 		return 0
 	}
 
 	row := h.firstNumber + p.firstRow - h.entry.deletedIn(h.firstRow, from)
 	h.entry.Unchanged.addPage(place{field: int32(c.field.ID), row: row}, p.digest(c))
-	c.row += p.entries()
+	c.row += int(rows)
 	return 1
 }
 
@@ -110,10 +111,10 @@ func (h *rowHasher) skipMoved(p *page) bool {
 	}
 	if p.isFirstBatch() {
 		digest, found := h.entry.Unchanged.page(place{field: int32(c.field.ID), row: h.firstNumber + p.firstRow})
-		p.isUnchanged = found && (digest == p.digest(c) || p.hasUniqueDigest(c, digest))
+		p.isUnchanged = p.startsRow && found && (digest == p.digest(c) || p.hasUniqueDigest(c, digest))
 	}
 	if p.isUnchanged {
-		c.row += p.batchLen()
+		c.row += p.batchRows()
 	}
 	return p.isUnchanged
 }
@@ -132,7 +133,7 @@ func (p *page) digest(c *columnHasher) uint64 {
 	isCompressed := p.Type != format.DataPageV2 || r.isCompressed(v2)
 	return hashIntegers(
 		int64(xxh3.Hash(p.body)), int64(dictionary), int64(c.layout(r.leaf)), int64(r.codec), int64(p.Type), int64(encoding),
-		int64(p.entries()), int64(p.UncompressedPageSize), int64(v1.DefinitionLevelEncoding),
+		int64(p.entries()), int64(p.UncompressedPageSize), int64(v1.DefinitionLevelEncoding), int64(v1.RepetitionLevelEncoding),
 		int64(v2.RepetitionLevelsByteLength), int64(v2.DefinitionLevelsByteLength), integerOf(isCompressed),
 	)
 }

@@ -68,7 +68,7 @@ func (r *chunkReader) decodeIndicesOnly(p *page) error {
 // digest.
 func (p *page) hasUniqueDigest(c *columnHasher, digest uint64) bool {
 	blocks, isFrame := zstdBlocks(p.body)
-	if !isFrame || p.chunk.codec != format.Zstd || p.Type != format.DataPage || p.encoding() != format.Plain || p.present == 0 || !p.isLastBatch() {
+	if !isFrame || p.chunk.codec != format.Zstd || p.Type != format.DataPage || p.encoding() != format.Plain || p.present == 0 || !p.isLastBatch() || len(p.rep) > 0 {
 		return false
 	}
 
