@@ -362,7 +362,7 @@ func (w *groupWriter) write(ctx context.Context) error {
 		w.output.builder = newBuilder()
 		w.output.builder.Adopt(w.decisions)
 		w.queue = &outputQueue{
-			output: w.output, share: w.share, work: work, newBuilder: newBuilder, measuresFirst: w.needsMeasurement(), forecast: w.output.position(),
+			output: w.output, share: w.share, work: work, newBuilder: newBuilder, finishesFirst: w.needsMeasurement() || w.isWide(), forecast: w.output.position(),
 			decisions: w.decisions,
 		}
 
@@ -400,6 +400,13 @@ func (w *groupWriter) needsMeasurement() bool {
 	mayExpand := w.opts.Column.Codec == parquet.Uncompressed || restrictsDictionaries(w.tbl.Properties())
 	hasFewPerFile := w.group.Outputs > 1 && w.limits.bytes > w.group.Target().Size/4
 	return mayExpand || hasFewPerFile
+}
+
+// isWide reports whether the columns of one row group keep all workers busy. Finishing the first row group before any other
+// then costs little time, and spares the others its trials.
+func (w *groupWriter) isWide() bool {
+	const columnsPerWorker = 4
+	return int64(len(w.reader.columns.Columns())) >= columnsPerWorker*w.share.workers.Size()
 }
 
 // takePending removes and returns the input row groups that have been collected in w.pending. Once they are processed,

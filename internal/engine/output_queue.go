@@ -23,9 +23,9 @@ type outputQueue struct {
 	// work runs the queued operations. The queue's methods must be called with its context.
 	work       *errgroup.Group
 	newBuilder func() *splice.Builder
-	// measuresFirst makes the queue finish the first row group before it starts another. It is set if the size of the
-	// inputs predicts that of the outputs too poorly. Without it, row groups are encoded concurrently from the start.
-	measuresFirst bool
+	// finishesFirst makes the queue finish the first row group before it starts another, so that the others can use its
+	// size and its decisions. Without it, row groups are encoded concurrently from the start.
+	finishesFirst bool
 
 	// forecast estimates how many rows will be written, and how full the open file will be, once all queued operations
 	// have finished.
@@ -78,7 +78,7 @@ func (q *outputQueue) write(ctx context.Context, r queuedRows) error {
 		r.release = func() {}
 	}
 	isFull := func() bool { // One row group can be written while each worker builds another.
-		awaitsFirst := q.measuresFirst && q.forecast.sizer.rowsDone == 0
+		awaitsFirst := q.finishesFirst && q.forecast.sizer.rowsDone == 0
 		return q.rowGroups > q.share.workers.Size() || q.bytes+r.bytes > q.share.outputBytes() || awaitsFirst
 	}
 	if err := q.collectWhile(ctx, isFull); err != nil {
