@@ -24,6 +24,10 @@ import (
 	"compactor/pkg/maintenance"
 )
 
+// gcPercent trades memory below the limit for CPU time. With Go's default of 100, collections take a tenth of the time of
+// planning, and of rewriting small groups.
+const gcPercent = 200
+
 // Session holds the configuration and the open connections of one invocation.
 type Session struct {
 	Env    cmdline.Env
@@ -112,6 +116,9 @@ func Open(c *cli.Context, env cmdline.Env, opts Options) (_ *Session, err error)
 	}
 	if _, set := env.Getenv("GOMEMLIMIT"); opts.HasBudget && !set {
 		debug.SetMemoryLimit(r.Budget.Memory - runner.BaseMemory) // A soft limit for the garbage collector.
+		if _, set := env.Getenv("GOGC"); !set {
+			debug.SetGCPercent(gcPercent)
+		}
 	}
 	s.Runner = r
 	s.Config = r.Config
