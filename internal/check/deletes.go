@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/scalar"
 )
 
 // placement holds what decides whether position deletes reach their data file.
@@ -33,14 +34,14 @@ func TargetOf(df iceberg.DataFile) string {
 	if path := df.ReferencedDataFile(); path != nil {
 		return *path
 	}
-	if lower := string(df.LowerBoundValues()[deletefile.FilePathFieldID]); lower == string(df.UpperBoundValues()[deletefile.FilePathFieldID]) {
-		return lower
+	if lower, upper := scalar.BoundsOf(df, deletefile.FilePathFieldID); string(lower) == string(upper) {
+		return string(lower)
 	}
 	return ""
 }
 
-func newReference(t *tableInfo, deletes liveEntry, target string) reference {
-	return reference{t.placementOf(deletes.file, deletes.Sequence), xxh3.HashString(dataIdentity(target)), deletes.Position}
+func newReference(at placement, deletes liveEntry, target string) reference {
+	return reference{at, xxh3.HashString(dataIdentity(target)), deletes.Position}
 }
 
 // readReferences compares the data files that a valid position delete file names with its entry. If the entry
@@ -63,7 +64,7 @@ func readReferences(ctx context.Context, src *source, e liveEntry) (_ []Finding,
 	for _, path := range paths {
 		switch recorded := TargetOf(e.file); {
 		case recorded == "":
-			references = append(references, newReference(src.info, e, path))
+			references = append(references, newReference(newPlacement(src.info.partitionOf(e.file), e.Sequence), e, path))
 		case recorded != path && e.file.ReferencedDataFile() != nil:
 			return []Finding{src.info.entrySubject(e).problem(InvalidEntry, "its entry has the referenced_data_file %s, but it deletes rows of %s", recorded, path)}, nil
 		}

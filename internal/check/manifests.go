@@ -12,6 +12,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/partition"
 )
 
 // manifestResult is what is known about a manifest regardless of the snapshot that lists it.
@@ -77,6 +78,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 	reader.Deleted = true
 	reader.Bounds = m.ManifestContent() == iceberg.ManifestContentDeletes
 	tally := reader.NewTally(m)
+	partitions := partition.Keys{Spec: src.info.specs[m.PartitionSpecID()]}
 
 	var files []sizedFile
 	var identities []uint64
@@ -103,7 +105,8 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		file := newSizedFile(live.File, live.file.FileSizeBytes())
 		files = append(files, file)
 		identities = append(identities, xxh3.HashString(IdentityOf(df)))
-		placements = append(placements, src.info.placementOf(df, live.Sequence))
+		at := newPlacement(partitions.Of(df), live.Sequence)
+		placements = append(placements, at)
 		if src.info.detached[live.snapshotID] {
 			m.detached[live.snapshotID] = true
 		}
@@ -113,7 +116,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		if err := validateEntry(src.info, m, live); err != nil {
 			findings = append(findings, src.info.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
 		} else if target := TargetOf(df); target != "" {
-			m.references = append(m.references, newReference(src.info, live, target))
+			m.references = append(m.references, newReference(at, live, target))
 		} else if hasSuspectOffsets(df) {
 			m.suspects[file.path] = true
 		}

@@ -81,8 +81,8 @@ func (t *tableInfo) partitionOf(df iceberg.DataFile) string {
 	return partition.Key(t.specs[df.SpecID()], df.Partition())
 }
 
-func (t *tableInfo) placementOf(df iceberg.DataFile, sequence int64) placement {
-	return placement{uint32(xxh3.HashString(t.partitionOf(df))), uint32(min(sequence, math.MaxUint32))}
+func newPlacement(partitionKey string, sequence int64) placement {
+	return placement{uint32(xxh3.HashString(partitionKey)), uint32(min(sequence, math.MaxUint32))}
 }
 
 func (t *tableInfo) entrySubject(e liveEntry) Finding {

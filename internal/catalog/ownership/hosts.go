@@ -131,32 +131,22 @@ const manyFiles = 32
 
 // withoutOwnFiles returns the paths that are outside the scope of files, or that are symbolic links.
 func withoutOwnFiles(files *store.FS, paths []string) (others []string) {
-	// The scope of a local file depends only on its directory, and checking it takes a system call for each level.
-	type directory struct {
-		isOwn, lacksLinks bool
-		files             int
-	}
-	dirs := map[string]*directory{}
-	isOwn := func(p string) bool {
-		if !store.IsLocal(p) {
-			return files.CheckScope(p) == nil
+	local := map[string][]string{} // by directory
+	for _, p := range paths {
+		if dir, _ := path.Split(p); store.IsLocal(p) {
+			local[dir] = append(local[dir], p)
+		} else if files.CheckScope(p) != nil {
+			others = append(others, p)
 		}
-		name, _ := path.Split(p)
-		dir := dirs[name]
-		if dir == nil {
-			dir = &directory{isOwn: files.CheckScope(name+"file") == nil}
-			dirs[name] = dir
-		}
-		dir.files++
-		if dir.isOwn && dir.files == manyFiles {
-			dir.lacksLinks = !store.MayHaveSymlinks(name)
-		}
-		return dir.isOwn && (dir.lacksLinks || !store.IsSymlink(p))
 	}
 
-	for _, p := range paths {
-		if !isOwn(p) {
-			others = append(others, p)
+	// The scope of a local file depends only on its directory, and checking it takes a system call for each level.
+	for _, dir := range slices.Sorted(maps.Keys(local)) {
+		switch inDir := local[dir]; {
+		case files.CheckScope(dir+"file") != nil:
+			others = append(others, inDir...)
+		case len(inDir) < manyFiles || store.MayHaveSymlinks(dir):
+			others = append(others, slices.DeleteFunc(inDir, func(p string) bool { return !store.IsSymlink(p) })...)
 		}
 	}
 	return others

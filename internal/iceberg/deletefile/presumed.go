@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"github.com/apache/iceberg-go"
+
+	"compactor/internal/scalar"
 )
 
 // FileFieldID is the reserved field ID of the metadata column _file.
@@ -16,7 +18,7 @@ const FileFieldID = 2147483646
 // rewrite_table_path updates the file's contents and leaves the old path in these bounds. Only the contents show which
 // rows the file deletes, and whether it is still needed.
 func PresumedTarget(df iceberg.DataFile) string {
-	lower, upper := df.LowerBoundValues()[FileFieldID], df.UpperBoundValues()[FileFieldID]
+	lower, upper := scalar.BoundsOf(df, FileFieldID)
 	if df.ContentType() != iceberg.EntryContentPosDeletes || !bytes.Equal(lower, upper) {
 		return ""
 	}

@@ -206,6 +206,13 @@ func TestDecodedFile_ComparesWithoutMaps(t *testing.T) {
 	assert.False(t, KnownSamePartition(df, entries[1].DataFile()))
 	assert.True(t, KnownSamePartition(df, entries[2].DataFile()))
 
+	require.NotEmpty(t, df.LowerBoundValues())
+	for id := range 20 {
+		lower, upper := df.(*decodedFile).FieldBounds(id)
+		assert.Equal(t, df.LowerBoundValues()[id], lower)
+		assert.Equal(t, df.UpperBoundValues()[id], upper)
+	}
+
 	n := df.NaNValueCounts()[1]
 	assert.True(t, KnownNaNCounts(df, map[int]int64{1: n}))
 	for _, other := range []map[int]int64{nil, {1: n + 1}, {2: n}, {1: n, 2: 0}} {

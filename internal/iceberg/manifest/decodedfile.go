@@ -67,6 +67,20 @@ func (m *encodedMetrics) bounds(kind int) *[]pair[[]byte] {
 	return new(readArray(&c, func() pair[[]byte] { return pair[[]byte]{c.Int(), c.Bytes()} }))
 }
 
+// bound returns the bound of one column, or nil. As in a map, the last of several counts.
+func (m *encodedMetrics) bound(kind, fieldID int) (bound []byte) {
+	if m[kind] == nil {
+		return nil
+	}
+	c := avrofile.NewCursor(m[kind])
+	for id := range fieldIDs(&c) {
+		if value := c.Bytes(); id == fieldID {
+			bound = value
+		}
+	}
+	return bound
+}
+
 func toMap[T any](pairs *[]pair[T]) map[int]T {
 	if pairs == nil {
 		return nil
@@ -84,6 +98,11 @@ func (f *decodedFile) NullValueCounts() map[int]int64   { return toMap(f.metrics
 func (f *decodedFile) NaNValueCounts() map[int]int64    { return toMap(f.metrics.counts(nanCounts)) }
 func (f *decodedFile) LowerBoundValues() map[int][]byte { return toMap(f.metrics.bounds(lowerBounds)) }
 func (f *decodedFile) UpperBoundValues() map[int][]byte { return toMap(f.metrics.bounds(upperBounds)) }
+
+// FieldBounds implements scalar.FieldBounder.
+func (f *decodedFile) FieldBounds(fieldID int) (lower, upper []byte) {
+	return f.metrics.bound(lowerBounds, fieldID), f.metrics.bound(upperBounds, fieldID)
+}
 
 func (f *decodedFile) Partition() map[int]any {
 	if len(f.ids) == 0 {

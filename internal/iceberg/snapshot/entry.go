@@ -10,6 +10,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/partition"
 	"compactor/internal/parquet/rowsort"
+	"compactor/internal/scalar"
 )
 
 // Entry is one live file of a snapshot as its manifest describes it, without the column statistics,
@@ -57,9 +58,8 @@ func (e *Entry) Spec() int { return int(e.File.SpecID()) }
 
 // setPathBounds records what the bounds of a position delete file show about the paths of its data files.
 func (e *Entry) setPathBounds(df iceberg.DataFile) {
-	low, hasLow := df.LowerBoundValues()[deletefile.FilePathFieldID]
-	high, hasHigh := df.UpperBoundValues()[deletefile.FilePathFieldID]
-	if hasLow && hasHigh {
+	low, high := scalar.BoundsOf(df, deletefile.FilePathFieldID)
+	if low != nil && high != nil {
 		e.lowPath = string(low)
 		e.highPath = string(high)
 		e.bounded = true

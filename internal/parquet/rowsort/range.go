@@ -63,8 +63,8 @@ func (k Key) bounds(df iceberg.DataFile, truncateLen int) (first, last []byte, s
 		return []byte{nullFirst}, []byte{math.MaxUint8}, nans == df.Count()-nulls
 	}
 
-	low := k.decodeBound(df.LowerBoundValues()[k.FieldID])
-	high := k.decodeBound(df.UpperBoundValues()[k.FieldID])
+	lower, upper := scalar.BoundsOf(df, k.FieldID)
+	low, high := k.decodeBound(lower), k.decodeBound(upper)
 	if low == nil || high == nil {
 		return nil, nil, false
 	}
@@ -99,7 +99,7 @@ func (k Key) TruncatedPrefix(df iceberg.DataFile, truncateLen int) (string, bool
 	if !k.IsIdentity() {
 		return "", false
 	}
-	low, high := df.LowerBoundValues()[k.FieldID], df.UpperBoundValues()[k.FieldID]
+	low, high := scalar.BoundsOf(df, k.FieldID)
 	return string(low), isTruncatedSuccessor(k.decodeBound(low), k.decodeBound(high), truncateLen)
 }
 

@@ -45,7 +45,7 @@ func inputsOf(tbl *table.Table, p *planner.Plan) []string {
 		files = append(files, g.Files...)
 	}
 
-	paths := map[string]bool{}
+	paths := make(map[string]bool, len(files))
 	var seen snapshot.DeleteSet
 	for _, f := range files {
 		paths[f.Data.FilePath()] = true
