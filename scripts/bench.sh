@@ -10,6 +10,7 @@ usage() {
 Usage: make bench NAME=...
 
   suite     Every command next to its fastest peer or a floor, on a small input and one ten times larger
+  day       A day of hourly runs on a growing partition, next to DuckDB
   fullsize  Three weeks of the Kubernetes CronJob on 8 GiB, with full-size files
   memory    Peak memory use relative to --memory
   cores     The cores that one file group of 500 MB keeps busy
@@ -35,7 +36,7 @@ run_python() {
 	local python=("${@:2}")
 	[ "$#" -gt 1 ] || python=("$cache/engines-bench/bin/python")
 	[ "$(uname)" = Linux ] || die "the $1 benchmark needs Linux"
-	for group in test spark bench; do
+	for group in integration spark bench; do
 		scripts/setup.sh "$group"
 	done
 	[ -n "${BENCH_COMPACTOR:-}" ] || make build >&2
@@ -45,6 +46,7 @@ run_python() {
 	local packages=("$cache"/engines-spark/lib/python*/site-packages) sqlite=("$cache"/reference-catalog/sqlite-jdbc-*.jar)
 	export JAVA_HOME=$java17_home SPARK_HOME=${packages[0]}/pyspark PYTHONPATH=${packages[0]}
 	export BENCH_SPARK_JARS="$cache/iceberg-spark-$spark_scala-$iceberg_version/*:${sqlite[0]}"
+	export BENCH_DUCKDB_PYTHON=$cache/engines-python/bin/python # Only the tests' Python has DuckDB's Iceberg extension.
 	export BENCH_DIR=${BENCH_DIR:-$cache} BENCH_COMPACTOR=${BENCH_COMPACTOR:-bin/compactor}
 	PATH=$root/bin:$cache/minio-$minio_version/bin:$cache/rclone/bin:$java_home/bin:$PATH CLASSPATH="$cache/reference-catalog/*" \
 		"${python[@]}" -B "internal/testing/bench/$1.py"
@@ -91,13 +93,13 @@ suite)
 	run_python suite
 	;;
 fullsize)
-	scripts/setup.sh integration
 	build_devenv
 	# All servers are local, and DuckDB ignores no_proxy. The tests' Python has its Iceberg extension.
 	BENCH_TIMEOUT=${BENCH_TIMEOUT:-3600} publish fullsize \
 		run_python fullsize env -u http_proxy -u HTTP_PROXY "$devenv" exec 3 "$cache/engines-python/bin/python"
 	;;
 memory) publish memory run_go 'test integration' ./cmd/compactor -run '^TestBenchMemory$' ;;
+day) publish day run_python day ;;
 cores) publish cores run_python cores ;;
 workers) publish workers run_go 'test integration spark' ./internal/testing/interop -run '^TestBenchWorkers$' ;;
 claim) publish claim claim ;;

@@ -20,14 +20,19 @@ class Job:
 GENERATED_JOBS = {
     "pyiceberg": Job("PyIceberg's TPC-H", "pyiceberg"),
     "spark": Job("Java's TPC-H", "spark"),
+    "duckdb": Job("DuckDB's TPC-H", "duckdb-inserts"),
     "tiny": Job("Tiny files", "tiny"),
+    "hour": Job("One hour's files", "hour"),
+    "partitions": Job("100 partitions of 6 files", "partitions"),
     "deletes": Job("2% deleted", "spark-deletes"),
     "partitioned": Job("7 partitions, 2% deleted", "partitioned"),
+    "updated": Job("20% updated by DuckDB", "duckdb-updates"),
     "upserts": Job("Upserts", "upserts", unsupported=("Zamboni",)),
     "wide": Job("300 columns", "wide"),
     "nested": Job("Nested lists", "nested"),
     "logs": Job("JSON logs", "logs"),
     "text": Job("Text", "text"),
+    "embeddings": Job("Embeddings", "embeddings"),
     "sort": Job("PyIceberg's TPC-H, sorted", "pyiceberg", "l_shipdate"),
     "narrow-sort": Job("Three numbers, sorted", "narrow", "sensor"),
 }
@@ -44,8 +49,7 @@ REAL_JOBS = {
 }
 JOBS = GENERATED_JOBS | REAL_JOBS
 
-COMPACTORS = ("iceberg-go", "Zamboni", "Spark")
-PEERS = (*COMPACTORS, *tools.MERGERS)
+PEERS = ("DuckDB", "Spark", "iceberg-go", "Zamboni", tools.MERGER)
 SCALES = {"small": 0.1, "large": 1}
 
 
@@ -60,7 +64,7 @@ def measure(name: str, size: str, selected: list[str]) -> list[Result]:
         return []
 
     # On a small input, the time of Spark and Zamboni is mostly a fixed cost.
-    peers = ("iceberg-go", "Spark") if is_real else PEERS if size == "large" else ("iceberg-go", *tools.MERGERS)
+    peers = ("iceberg-go", "Spark") if is_real else PEERS if size == "large" else ("DuckDB", "iceberg-go", tools.MERGER)
     description = f"{table.size / 1e6:.0f} MB in {len(table.files):,} files"
     results = [Result(name, size, tool, description) for tool in (*BINARIES, *peers) if tool in selected]
     for result in results:
@@ -72,7 +76,7 @@ def measure(name: str, size: str, selected: list[str]) -> list[Result]:
         return Usage(used.cpu, used.wall, used.memory, table.size, used.size)
 
     # Only the times on which a target depends are worth repeating.
-    single = [result for result in results if is_real or result.tool not in (*BINARIES, "iceberg-go")]
+    single = [result for result in results if is_real or result.tool not in (*BINARIES, "DuckDB")]
     take_turns([result for result in results if result not in single], run, RUNS)
     take_turns(single, run, 1)
     return results

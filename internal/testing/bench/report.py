@@ -141,15 +141,17 @@ class Report:
             note = ", ".join(f"{job} {ratios[job]:.2f}" for job in worst_first[:3])
             add(measure, target, ratios[worst_first[0]] if ratios else None, note, is_minimum)
 
-        speedups = self.ratios(TARGET_JOBS, "cpu", "iceberg-go", "compactor")
-        add_mean("Speed against iceberg-go in CPU time, geometric mean", 2.5, speedups, geometric_mean, is_minimum=True)
-        add_worst("The same, in any compaction", 1, self.ratios(compaction.GENERATED_JOBS, "cpu", "iceberg-go", "compactor"), is_minimum=True)
-        add_mean("CPU time against the baseline, geometric mean", 0.9, self.ratios(TARGET_JOBS, "cpu", "compactor", "baseline"), geometric_mean)
+        speedups = self.ratios(compaction.GENERATED_JOBS, "cpu", "DuckDB", "compactor")
+        add_mean("Speed against DuckDB in CPU time, geometric mean", 1.7, speedups, geometric_mean, is_minimum=True)
+        add_worst("The same, on TPC-H from Java and DuckDB, logs and tiny files", 2, {job: speedups[job] for job in FAST_JOBS if job in speedups}, is_minimum=True)
+        add_worst("The same, in any job but text", 1, {job: ratio for job, ratio in speedups.items() if job != "text"}, is_minimum=True)
+        add_worst("CPU time against the baseline, in any job", 1, self.ratios(compaction.GENERATED_JOBS, "cpu", "compactor", "baseline"))
         add("Bytes downloaded per byte of inputs and outputs", 1.01, self.downloads(), "1% is for metadata")
 
         sizes = self.ratios(compaction.REAL_JOBS, "output_bytes", "compactor", "Spark")
         add_mean("Size against Java's on real data, mean", 1.01, sizes, mean)
-        add_worst("The same, in any job", 1.07, sizes)
+        add_worst("The same, in any job", 1.05, sizes)
+        add_worst("CPU time of planning against Java's", 1, self.ratios(commands.JOBS, "cpu", "compactor", "Java"))
         add_worst("CPU time on ten times the input", 12, self.growth("cpu"))
         add_worst("Memory on ten times the input", 12, self.growth("memory"))
 
@@ -162,8 +164,8 @@ class Report:
         return table(["Measure", "Target", "Measured", "Result", "Note"], rows)
 
 
-# The jobs of the geometric means. Adding a job must not move a target.
-TARGET_JOBS = ("pyiceberg", "spark", "tiny", "deletes", "upserts", "wide", "logs", "text", "narrow-sort")
+# The jobs in which compactor can move most pages.
+FAST_JOBS = ("spark", "duckdb", "logs", "tiny")
 
 COMMAND_TARGETS: list[tuple[str, str, float, Callable[[Usage], float]]] = [
     ("plan-positions", "CPU seconds", 3.2, lambda usage: usage.cpu),

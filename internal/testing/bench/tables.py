@@ -21,6 +21,7 @@ from pyiceberg.table import StaticTable
 
 import logs
 import real
+import rest
 import spark
 import text
 
@@ -46,6 +47,9 @@ UPSERTS = """
 # These sizes are for scale factor 1. The logs and the narrow table have about as many bytes and files as lineitem.
 LOG_FILES, LOG_ROWS_PER_FILE = 200, 7_000
 TINY_ROWS, NARROW_ROWS, TEXT_ROWS, WIDE_ROWS = 3_000_000, 10_000_000, 1_500_000, 200_000
+HOUR_ROWS, PARTITIONED_ROWS, ROWS_PER_PARTITION, VECTORS = 1_500_000, 3_000_000, 30_000, 40_000
+
+VECTOR = "list_transform(range(1024), lambda i: (hash(n * 1024 + i) / 1e20 - 0.09)::FLOAT)"
 
 NARROW_COLUMNS = "1767225600000000 + 1000 * n + (hash(n) % 997)::BIGINT AS micros, (hash(n) % 99991)::INT AS sensor, hash(-n) / 1e17 AS reading"
 
@@ -117,6 +121,9 @@ def generate(name, kind, scale):
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000)
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(TINY_ROWS * scale)}", 1_500)
+            case "partitions":
+                query = f"SELECT *, ((row_number() OVER () - 1) // {ROWS_PER_PARTITION})::INT AS part FROM (FROM lineitem LIMIT {round(PARTITIONED_ROWS * scale)})"
+                write_with_pyiceberg(db, name, query, ROWS_PER_PARTITION // 6, partition_by="part")
             case "logs":
                 files = round(LOG_FILES * scale)
                 db.register("logs", pyarrow.concat_tables(logs.batch(i, LOG_ROWS_PER_FILE, files * LOG_ROWS_PER_FILE) for i in range(files)))
@@ -133,6 +140,16 @@ def generate(name, kind, scale):
             case "duckdb-text":
                 db.register("passages", text.rows(round(TEXT_ROWS * scale)))
                 write_with_duckdb(db, name, "FROM passages", DUCKDB_ROW_GROUP_ROWS)
+            case "duckdb-inserts":
+                insert_with_duckdb(db, name, save(split(db, "FROM lineitem", 60_000), scratch))
+            case "duckdb-updates":
+                insert_with_duckdb(db, name, save(split(db, "FROM lineitem", 60_000), scratch), updated="l_partkey % 5 = 0")
+            case "embeddings":
+                rows = f"SELECT n AS id, {VECTOR} AS embedding FROM range({round(VECTORS * scale)}) t(n)"
+                insert_with_duckdb(db, name, save(split(db, rows, round(VECTORS * scale) // 20), scratch))
+            case "hour":
+                rows = round(HOUR_ROWS * scale)
+                write_with_spark(db, name, save(split(db, f"FROM lineitem LIMIT {rows}", rows // 60), scratch))
             case "spark":
                 write_with_spark(db, name, save(split(db, "FROM lineitem", 11_000), scratch))
             case "spark-deletes":
@@ -202,8 +219,10 @@ def create_empty(db, name, query):
     return catalog.create_table("db.t", schema, location=f"file://{ROOT / name}", properties=properties)
 
 
-def write_with_pyiceberg(db, name, query, rows_per_file):
+def write_with_pyiceberg(db, name, query, rows_per_file, partition_by=None):
     table = create_empty(db, name, query)
+    if partition_by:
+        table.update_spec().add_identity(partition_by).commit()
 
     # This is the writer behind Table.append, without the cost of thousands of commits.
     with table.transaction() as transaction, transaction.update_snapshot().fast_append() as append:
@@ -225,6 +244,19 @@ def write_with_duckdb(db, name, query, rows_per_file):
 
     table.add_files([f"file://{path}" for path in paths])
     publish(name, table.metadata_location, fingerprint(db, query))
+
+
+def insert_with_duckdb(db, name, sources, updated=None):
+    """Inserts each source with DuckDB's Iceberg extension, and then updates the rows of TPC-H that match the condition updated."""
+    catalog, query = ROOT / f"{name}.db", f"FROM read_parquet({sources})"
+    create_catalog(catalog, create_empty(db, name, query).metadata_location)
+    statements = [f"INSERT INTO lake.db.t FROM '{source}'" for source in sources]
+    if updated:
+        statements.append(f"UPDATE lake.db.t SET l_linestatus = 'U' WHERE {updated}")
+        query = f"SELECT * REPLACE (if({updated}, 'U', l_linestatus) AS l_linestatus) {query}"
+    with rest.serve(catalog) as uri:
+        subprocess.run(rest.duckdb_command(uri, *statements), stdout=subprocess.DEVNULL, check=True)
+    publish(name, metadata_file(catalog), fingerprint(db, query))
 
 
 def write_with_spark(db, name, sources, deleted=None, partition_by=None):

@@ -1,10 +1,8 @@
 """Runs one tool on one input, checks the output and restores the input."""
-import contextlib
 import dataclasses
 import json
 import os
 import shutil
-import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -12,14 +10,16 @@ from pathlib import Path
 
 import pyarrow.compute
 import pyarrow.parquet
+from pyiceberg.transforms import IdentityTransform
 
 import harness
+import rest
 import spark
 import tables
 
 
-# These tools merge the data files, and ignore the table's partitions and delete files.
-MERGERS = ("DuckDB", "Polars")
+# This tool merges the data files, and ignores the table's partitions and delete files.
+MERGER = "Polars"
 
 # These variables have the paths of compactor's binaries.
 BINARIES = {"compactor": "BENCH_COMPACTOR", "baseline": "BENCH_BASELINE"}
@@ -46,6 +46,8 @@ def run(tool, table, sort_column, simulated_cores=None, checks_rows=True):
         with tempfile.TemporaryDirectory(dir=tables.ROOT) as scratch:
             if tool in BINARIES:
                 result = run_compactor(tool, table, sort_column, simulated_cores, scratch)
+            elif tool == "DuckDB":
+                result = run_duckdb(table, sort_column, scratch)
             elif tool == "iceberg-go":
                 result = run_iceberg_go(table, scratch)
             elif tool == "Zamboni":
@@ -53,11 +55,11 @@ def run(tool, table, sort_column, simulated_cores=None, checks_rows=True):
             elif tool == "Spark":
                 result = run_spark(table, sort_column, scratch)
             else:
-                result = run_merger(tool, table, sort_column, scratch)
+                result = run_merger(table, sort_column, scratch)
 
             result.size = sum(map(os.path.getsize, result.files))
-            if checks_rows and tool not in MERGERS:
-                check(table, sort_column, result.files)
+            if checks_rows and tool != MERGER:
+                check(table, sort_column, result.files, sorts_whole_files=tool != "DuckDB")
             return result
     finally:
         for path in set(table.directory.rglob("*")) - original:
@@ -92,6 +94,17 @@ def run_compactor(tool, table, sort_column, simulated_cores, scratch):
     return result
 
 
+def run_duckdb(table, sort_column, scratch):
+    catalog = shutil.copy(table.catalog, scratch)
+    if sort_column:  # DuckDB sorts only by the table's order.
+        tables.open_catalog(catalog).load_table("db.t").update_sort_order().asc(sort_column, IdentityTransform()).commit()
+    with rest.serve(catalog) as uri:
+        result, times = measure(rest.duckdb_command(uri, rest.DUCKDB_COMPACTION), scratch)
+    result.cpu, result.wall = map(float, times.split())
+    result.files = tables.data_files(tables.metadata_file(catalog))
+    return result
+
+
 def run_iceberg_go(table, scratch):
     catalog = shutil.copy(table.catalog, scratch)
     result, _ = measure(["iceberggo", "compact", catalog], scratch)
@@ -101,11 +114,12 @@ def run_iceberg_go(table, scratch):
 
 def run_zamboni(table, sort_column, scratch):
     # Zamboni opens the catalog named "local" in the file catalog.db of a warehouse.
-    with contextlib.closing(sqlite3.connect(shutil.copy(table.catalog, f"{scratch}/catalog.db"), isolation_level=None)) as catalog:
-        catalog.execute("UPDATE iceberg_tables SET catalog_name = 'local'")
-        command = [sys.executable, Path(sys.executable).with_name("zamboni"), "compact", "db.t", "--local-warehouse", scratch, "--yes"]
-        result, _ = measure(command + ([f"--sort-by={sort_column}"] if sort_column else []), scratch)
-        result.files = tables.data_files(catalog.execute("SELECT metadata_location FROM iceberg_tables").fetchone()[0])
+    catalog = shutil.copy(table.catalog, f"{scratch}/catalog.db")
+    rest.rename_catalog(catalog, "local")
+    command = [sys.executable, Path(sys.executable).with_name("zamboni"), "compact", "db.t", "--local-warehouse", scratch, "--yes"]
+    result, _ = measure(command + ([f"--sort-by={sort_column}"] if sort_column else []), scratch)
+    rest.rename_catalog(catalog, "bench")
+    result.files = tables.data_files(tables.metadata_file(catalog))
     return result
 
 
@@ -114,17 +128,18 @@ def run_spark(table, sort_column, scratch):
     return Result(tables.data_files(metadata), cpu, wall, memory)
 
 
-def run_merger(tool, table, sort_column, scratch):
+def run_merger(table, sort_column, scratch):
     file_list, output = Path(scratch, "files"), f"{scratch}/output.parquet"
     file_list.write_text("\n".join(table.files))
     order = [sort_column] if sort_column else []
-    result, times = measure([sys.executable, harness.HERE / "merge.py", tool, file_list, output, *order], scratch)
+    result, times = measure([sys.executable, harness.HERE / "merge.py", file_list, output, *order], scratch)
     result.cpu, result.wall = map(float, times.split())
     result.files = [output]
     return result
 
 
-def check(table, sort_column, files):
+def check(table, sort_column, files, sorts_whole_files):
+    """Each thread of DuckDB writes its own sorted rows to the same file, so only single row groups are in order."""
     if remaining := set(files) & set(table.files):
         raise harness.WrongResult(f"{len(remaining)} input files were not rewritten")
     with tables.connect() as db:
@@ -137,6 +152,8 @@ def check(table, sort_column, files):
 
     if sort_column:
         for file in files:
-            keys = pyarrow.parquet.read_table(file, columns=[sort_column])[0].drop_null()
+            reader = pyarrow.parquet.ParquetFile(file)
+            rows = reader.read([sort_column]) if sorts_whole_files else reader.read_row_group(0, [sort_column])
+            keys = rows[0].drop_null()
             if pyarrow.compute.any(pyarrow.compute.less(keys[1:], keys[:-1])).as_py():
                 raise harness.WrongResult(f"{file} is not sorted by {sort_column}")
