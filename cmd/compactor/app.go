@@ -58,7 +58,7 @@ func newApp(env cmdline.Env) *cli.App {
 		Flags:                     append(cmdline.GlobalFlags(), coldfront.Flags()...),
 		Commands: slices.Concat(
 			withCategory("Common commands", runCommand(env), inspectCommand(env), historyCommand(env), compactCommand(env)),
-			withCategory("Other maintenance", expireCommand(env), orphansCommand(env), manifestsCommand(env), statisticsCommand(env)),
+			withCategory("Other maintenance", expireCommand(env), orphansCommand(env), manifestsCommand(env), statisticsCommand(env), ttlCommand(env)),
 			withCategory("Recovery", checkCommand(env), repairCommand(env), restoreCommand(env)),
 			withCategory("Distributed compaction", tasksCommand(env), workCommand(env), publishCommand(env)),
 			withCategory("Locking", claimcmd.Command(env)),

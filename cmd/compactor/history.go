@@ -1,30 +1,50 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
+	"time"
 
+	"github.com/apache/iceberg-go/table"
 	"github.com/urfave/cli/v2"
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
+	"compactor/internal/catalog"
+	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/inspect"
+	"compactor/internal/outcome"
+	"compactor/internal/report"
+	"compactor/internal/runner"
+	"compactor/internal/store"
+	"compactor/internal/tablename"
 )
+
+// defaultOverviewPeriod is how far back the history of several tables reaches by default. It covers the last nightly run.
+const defaultOverviewPeriod = 24 * time.Hour
 
 func historyCommand(env cmdline.Env) *cli.Command {
 	return &cli.Command{
-		Name: "history", ArgsUsage: "TABLE",
+		Name: "history", ArgsUsage: cmdline.TableArgsUsage,
 		Flags: slices.Concat([]cli.Flag{
 			&cli.StringFlag{Name: "branch", Usage: "list the commits on branch `NAME`", DefaultText: "the policy's branch, or main"},
-		}, cmdline.GlobalFlags()),
+			&cli.StringFlag{Name: "since", Usage: "list only the changes of the last `DURATION`", DefaultText: "24h for several tables, or no limit"},
+		}, cmdline.SelectionFlags(), cmdline.GlobalFlags()),
 		Action: cmdline.DocumentAction(env, listHistory),
 	}
 }
 
 func listHistory(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
-	tables, err := cmdline.SelectOneTable(c)
+	tables, err := cmdline.SelectTables(c)
+	if err != nil {
+		return nil, err
+	}
+	isOneTable := len(tables.Names) == 1 && len(tables.Globs) == 0
+	since, err := sinceFlag(c, env.Clock()(), isOneTable)
 	if err != nil {
 		return nil, err
 	}
@@ -34,22 +54,89 @@ func listHistory(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	}
 	defer s.Close()
 
-	tgt, err := s.Runner.Load(c.Context, s.Runner.CanonicalName(c.Context, tables.Names[0]))
+	if !isOneTable {
+		return listHistories(c.Context, s.Runner, runner.Tables(tables), since, textOptions(env))
+	}
+	h, err := historyOf(c.Context, s.Runner, s.Runner.CanonicalName(c.Context, tables.Names[0]), since, s.Runner.Budget.Memory)
 	if err != nil {
 		return nil, err
 	}
-	view, err := tgt.OnBranch(tgt.Policy.Branch)
+	return cmdline.NewDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
+}
+
+// sinceFlag returns the time from which changes are listed. It is zero for all changes.
+func sinceFlag(c *cli.Context, now time.Time, isOneTable bool) (time.Time, error) {
+	value, isSet := cmdline.String(c, "since")
+	if !isSet && isOneTable {
+		return time.Time{}, nil
+	}
+	period, err := config.ParseDuration(cmp.Or(value, defaultOverviewPeriod.String()))
+	if err != nil {
+		return time.Time{}, outcome.Usagef("--since: %w", err)
+	}
+	return now.UTC().Add(-time.Duration(period)), nil
+}
+
+// listHistories reads many tables at a time. It leaves out a table that lacks the branch, is unsupported or has been dropped,
+// unless the command names it.
+func listHistories(ctx context.Context, r *runner.Runner, tables runner.Tables, since time.Time, o inspect.TextOptions) (cmdline.Document, error) {
+	selection, err := r.Select(ctx, tables)
 	if err != nil {
 		return nil, err
+	}
+	idents := selection.Chosen
+	histories, errs := make([]inspect.History, len(idents)), make([]error, len(idents))
+	sharing := r.Budget.ShareForReading(len(idents))
+	sharing.ForEach(ctx, len(idents), nil, func(i int, isAlone bool) bool {
+		memory := sharing.Memory
+		if isAlone {
+			memory = r.Budget.Memory
+		}
+		histories[i], errs[i] = historyOf(ctx, r, idents[i], since, memory)
+		return !errors.Is(errs[i], store.ErrReadLimit)
+	})
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
 	}
 
-	h, err := inspect.NewHistory(c.Context, view.Table)
-	if c.Err() != nil {
-		return nil, context.Cause(c.Context)
+	all := inspect.Histories{Since: since, Tables: []inspect.History{}}
+	var worst error
+	fail := func(name string, err error) {
+		all.Failed = append(all.Failed, inspect.Failure{Table: name, Error: report.TableError(name, err)})
+		worst = outcome.MostSevere(worst, err)
+	}
+	for _, f := range selection.Failures {
+		fail(f.Name, f.Err)
+	}
+	for i, ident := range idents {
+		switch err := errs[i]; {
+		case err == nil:
+			all.Tables = append(all.Tables, histories[i])
+		case selection.IsNamed(ident) || (!runner.LacksBranch(err) && catalog.LimitationOf(err) == "" && !r.WasDropped(ctx, ident, err)):
+			fail(tablename.String(ident), err)
+		}
+	}
+	all.ExitCode = cmdline.ExitCode(worst)
+	return cmdline.NewDocument(all, func(w io.Writer) error { return all.WriteText(w, o) }), worst
+}
+
+// historyOf loads a table within memory bytes, and returns the history of its policy's branch.
+func historyOf(ctx context.Context, r *runner.Runner, ident table.Identifier, since time.Time, memory int64) (inspect.History, error) {
+	tgt, err := r.LoadWithin(ctx, ident, memory)
+	if err == nil {
+		tgt, err = tgt.OnBranch(tgt.Policy.Branch)
 	}
 	if err != nil {
-		s.Log.Warn().Err(err).Msg("some sizes or removals are unknown")
+		return inspect.History{}, err
 	}
-	h.Table, h.Branch = tgt.Name, branchview.Label(view.Table)
-	return cmdline.NewDocument(h, func(w io.Writer) error { return h.WriteText(w, textOptions(env)) }), nil
+
+	h, err := inspect.NewHistory(ctx, tgt.Table, since)
+	if ctx.Err() != nil {
+		return h, context.Cause(ctx)
+	}
+	if err != nil {
+		r.Log.Warn().Err(err).Str("table", tgt.Name).Msg("some sizes or removals are unknown")
+	}
+	h.Table, h.Branch = tgt.Name, branchview.Label(tgt.Table)
+	return h, nil
 }

@@ -31,6 +31,10 @@ func parseRun(c *cli.Context, tables maintenance.Tables) (session.Command, error
 // onRunUsageError names the command and the setting that replace a step's flag, which run does not have.
 func onRunUsageError(c *cli.Context, err error, isSubcommand bool) error {
 	name := cmdline.UnknownFlag(err)
+	if name == "ttl" {
+		return outcome.Usagef("run has no --ttl: give the table a ttl policy; see compactor ttl --help")
+	}
+
 	var commands, keys []string
 	for _, step := range []struct {
 		name  string

@@ -25,6 +25,7 @@ const (
 	reportSchemaPath = "../../docs/reference/report.schema.json"
 	inspectSchema    = "../../docs/reference/inspect.schema.json"
 	historySchema    = "../../docs/reference/history.schema.json"
+	historiesSchema  = "../../docs/reference/histories.schema.json"
 	checkSchema      = "../../docs/reference/check.schema.json"
 	doctorSchema     = "../../docs/reference/doctor.schema.json"
 )
@@ -40,6 +41,9 @@ func TestDocs_JSONSchemas(t *testing.T) {
 		},
 		historySchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor history report", inspect.History{})
+		},
+		historiesSchema: func(w io.Writer) error {
+			return writeSchemaOf(w, "compactor history report for several tables", inspect.Histories{})
 		},
 		checkSchema: func(w io.Writer) error {
 			return writeSchemaOf(w, "compactor check report", report.Checks{})

@@ -94,10 +94,16 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "compactor has had a backlog for four days (remaining file groups and tables: {{ $value }})"
+      - alert: CompactorTableIsBehind
+        expr: compactor_table_behind == 1
+        for: 98h
+        labels: {severity: ticket}
+        annotations:
+          summary: "no run has finished {{ $labels.table }} for four days: raise --max-duration, or run more often"
       - alert: CompactorNeglectsTable
-        # The table has the property compactor.disabled, or its min_partition_idle
-        # exceeds its snapshot retention. To silence a table that is disabled on
-        # purpose, set "disabled: true" for it in compactor's configuration.
+        # The table has the property compactor.disabled or files in Avro or ORC,
+        # or its min_partition_idle exceeds its snapshot retention. To silence
+        # it, set "disabled: true" for the table in compactor's configuration.
         expr: compactor_table_neglected_files >= 100
         for: 7d
         labels: {severity: ticket}

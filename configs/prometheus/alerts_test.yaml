@@ -16,6 +16,7 @@ tests:
       - {series: compactor_groups_left, values: "0x800"}
       - {series: 'compactor_tables{status="deferred"}', values: "0x800"}
       - {series: 'compactor_tables{status="done"}', values: "9x800"}
+      - {series: 'compactor_table_behind{table="sales.orders"}', values: "1x300 stale _x99 1x400"}
     alert_rule_test:
       - {eval_time: 120h, alertname: CompactorNeedsAttention}
       - {eval_time: 120h, alertname: CompactorDidNotRun}
@@ -27,6 +28,7 @@ tests:
       - {eval_time: 120h, alertname: CompactorLosesClaims}
       - {eval_time: 120h, alertname: CompactorTablesHaveOtherWriters}
       - {eval_time: 120h, alertname: CompactorFallsBehind}
+      - {eval_time: 120h, alertname: CompactorTableIsBehind}
   - name: persistent failures
     interval: 10m
     input_series:
@@ -38,7 +40,13 @@ tests:
       - {series: compactor_foreign_commits, values: "2x800"}
       - {series: compactor_groups_left, values: "9 0x800"}
       - {series: 'compactor_tables{status="deferred"}', values: "0 5x800"}
+      - {series: 'compactor_table_behind{table="sales.events"}', values: "1x800"}
     alert_rule_test:
+      - eval_time: 99h
+        alertname: CompactorTableIsBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, table: sales.events}
+            exp_annotations: {summary: "no run has finished sales.events for four days: raise --max-duration, or run more often"}
       - eval_time: 10m
         alertname: CompactorNeedsAttention
         exp_alerts:

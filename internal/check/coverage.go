@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-
-	"compactor/internal/textfmt"
 )
 
 // coverage records what a check leaves out, and decides when it must stop early. It is safe for concurrent use.
@@ -30,7 +28,7 @@ func (c *coverage) skip(what string) {
 // skipUnselected records what the options leave out.
 func (c *coverage) skipUnselected(otherSnapshots int, readData float64) {
 	if otherSnapshots > 0 {
-		c.skip(textfmt.Count(otherSnapshots, "other snapshot") + " (use --all-snapshots)")
+		c.skip("older snapshots (use --all-snapshots)")
 	}
 	if readData == 0 {
 		c.skip("the contents of data, delete and statistics files (use --read-data)")

@@ -19,6 +19,7 @@ import (
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
+	"compactor/internal/iceberg/snapshot"
 	"compactor/internal/iceberg/writer"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
@@ -174,6 +175,7 @@ type lostDeleteSearch struct {
 
 	writes  map[int64]*table.Snapshot // that may have missed a conflict, by sequence number
 	rebases map[int64]*table.Snapshot // in which compactor has rebased late deletes, by sequence number
+	drops   []*table.Snapshot         // in which compactor has dropped old partitions, newest first
 	deletes []*positionDeletes        // that these snapshots added, newest first
 	lost    []LostRows
 
@@ -191,7 +193,7 @@ type positionDeletes struct {
 	isUnreadable bool     // it is missing or corrupt
 }
 
-// selectSnapshots fills in writes, rebases and oldestRewrite. It reads nothing, so most tables cost no request.
+// selectSnapshots fills in writes, rebases, drops and oldestRewrite. It reads nothing, so most tables cost no request.
 func (s *lostDeleteSearch) selectSnapshots() {
 	s.writes = map[int64]*table.Snapshot{}
 	s.rebases = map[int64]*table.Snapshot{}
@@ -204,6 +206,8 @@ func (s *lostDeleteSearch) selectSnapshots() {
 		case len(ids) > 0:
 			maps.Copy(resolved, history.IDSet(ids))
 			s.rebases[snap.SequenceNumber] = snap
+		case history.DropsPartitions(snap):
+			s.drops = append(s.drops, snap)
 		case hasParent && snap.SequenceNumber > s.opts.After && !resolved[snap.SnapshotID] && mayLoseDeletes(snap):
 			s.writes[snap.SequenceNumber] = snap
 		case hasParent && history.StepOf(snap) != "" && history.Count(snap, "deleted-data-files") > 0:
@@ -315,6 +319,7 @@ func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context, deletes []*po
 
 	var doubtful []*positionDeletes
 	visited := map[string]bool{}
+	drops := s.drops
 	for _, d := range deletes {
 		write := s.writes[d.Sequence]
 		if write == nil {
@@ -325,6 +330,13 @@ func (s *lostDeleteSearch) findRemovedTargets(ctx context.Context, deletes []*po
 				break
 			}
 			if err := s.removeLive(ctx, s.tbl.SnapshotByID(id), unseen, visited); err != nil {
+				return err
+			}
+		}
+
+		// No row of a dropped partition survives, so a late delete has missed nothing.
+		for ; len(drops) > 0 && slices.ContainsFunc(d.targets, isUnseen); drops = drops[1:] {
+			if err := s.removeDropped(ctx, drops[0], unseen); err != nil {
 				return err
 			}
 		}
@@ -367,6 +379,15 @@ func (s *lostDeleteSearch) removeLive(ctx context.Context, snap *table.Snapshot,
 		defer mu.Unlock()
 		delete(unseen, dataIdentity(e.DataFile().FilePath()))
 	}))
+}
+
+// removeDropped removes from unseen the data files that a snapshot has removed.
+func (s *lostDeleteSearch) removeDropped(ctx context.Context, snap *table.Snapshot, unseen map[string]bool) error {
+	dropped, _, err := snapshot.ChangedData(ctx, s.tbl, snap)
+	for _, e := range dropped {
+		delete(unseen, dataIdentity(e.Path()))
+	}
+	return err
 }
 
 // findUpdatedSurvivors finds the updates that read rows between a late delete and compactor's rebase of it. Such an

@@ -31,11 +31,11 @@ func CheckFileAge(writtenAt time.Time) error {
 
 // checkRequest keeps a bug in Prepared.Stage from committing something unintended. It returns ErrIntegrity unless req
 // has only the updates that its change allows, and asserts that every branch that it may move is at the loaded head.
-// Only a commit to main may move other branches.
-func checkRequest(req Request) error {
+// Only a commit to main may move other branches: its followers, and those in permitted.
+func checkRequest(req Request, permitted ...string) error {
 	branches := []string{branchview.Name(req.base)}
 	if branches[0] == table.MainBranch {
-		branches = slices.Concat(branches, history.Followers(req.base.Metadata()), history.RollbackFollowers(req.base.Metadata()))
+		branches = slices.Concat(branches, permitted, history.Followers(req.base.Metadata()), history.RollbackFollowers(req.base.Metadata()))
 	}
 	if err := checkUpdates(req.staged.Updates, branches, req.change); err != nil {
 		return err

@@ -56,13 +56,13 @@ func mayHaveFollowers(tbl *table.Table) bool {
 }
 
 // haveSameRefs reports whether the branch and its followers are the same in two versions of a table, with the same
-// snapshots and retention settings.
-func haveSameRefs(before, after *table.Table) bool {
+// snapshots and retention settings. The same must hold for the branches in moved.
+func haveSameRefs(before, after *table.Table, moved []string) bool {
 	followers := manifest.Followers(before)
 	if !slices.Equal(followers, manifest.Followers(after)) {
 		return false
 	}
-	for _, name := range append(followers, branchview.Name(before)) {
+	for _, name := range slices.Concat(followers, moved, []string{branchview.Name(before)}) {
 		ref := branchview.Metadata(before.Metadata(), name).Ref()
 		if !ref.Equals(branchview.Metadata(after.Metadata(), name).Ref()) {
 			return false

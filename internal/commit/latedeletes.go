@@ -130,7 +130,7 @@ func (t *transaction) rebaseLateDeletes(ctx context.Context, work Rewrite) (areL
 // files. The period is longer if any snapshot in the branch's history may have deleted rows.
 func followPeriod(tbl *table.Table) time.Duration {
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
-		if history.MayDeleteRows(s) {
+		if history.MayDeleteRows(s) && !history.DropsPartitions(s) {
 			return maxWriterDelay
 		}
 	}

@@ -48,7 +48,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 	}
 
 	// A bug in staging must not cause an unrelated update or a commit without compare-and-swap.
-	if err := checkRequest(req); err != nil {
+	if err := checkRequest(req, t.committer.cfg.MoveBranches...); err != nil {
 		return req, v, err
 	}
 
@@ -85,7 +85,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 // is skipped after a conflict, which has reloaded the table.
 func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, error) {
 	branch := branchview.Name(t.base)
-	mayMoveFollowers := t.request.change.Allows(table.UpdateSetSnapshotRef) && mayHaveFollowers(t.base)
+	mayMoveFollowers := t.request.change.Allows(table.UpdateSetSnapshotRef) && (mayHaveFollowers(t.base) || len(t.request.followers()) > 0)
 	if (branch == table.MainBranch && !mayMoveFollowers) || t.conflicted {
 		return nil, nil
 	}
@@ -95,7 +95,7 @@ func (t *transaction) checkBranchUnchanged(ctx context.Context) (*table.Table, e
 	}
 
 	// A commit to any other branch takes the sequence number and the row IDs that the request uses.
-	if haveSameRefs(t.base, current) && t.base.Metadata().LastSequenceNumber() == current.Metadata().LastSequenceNumber() {
+	if haveSameRefs(t.base, current, t.request.followers()) && t.base.Metadata().LastSequenceNumber() == current.Metadata().LastSequenceNumber() {
 		return nil, nil
 	}
 	return current, fmt.Errorf("commit %s on snapshot %s: the table was modified concurrently, and %s is at %s: %w",

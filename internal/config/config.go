@@ -157,6 +157,7 @@ type Policy struct {
 	Branch                 string // The branch that Compact and Manifests apply to.
 	AllowExternallyManaged bool
 	BookmarkKeys           string // Comma-separated.
+	TTL                    TTL
 	Compact                Compact
 	Manifests              Manifests
 	Statistics             Statistics
@@ -166,6 +167,14 @@ type Policy struct {
 
 // BookmarkKeyList returns BookmarkKeys as a list.
 func (p Policy) BookmarkKeyList() []string { return textfmt.SplitList(p.BookmarkKeys) }
+
+// TTL configures the removal of old partitions. Only an entry that names a table can set it.
+type TTL struct {
+	Enabled      bool // No key sets it. It is true if an entry gives the table this policy.
+	Column       string
+	OlderThan    Retention
+	MoveBranches string // Comma-separated.
+}
 
 // Compact configures data file compaction.
 type Compact struct {

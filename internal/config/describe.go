@@ -85,7 +85,10 @@ func (c *Config) PolicyEntries(table string, props map[string]string) []Entry {
 	p, origins, _ := c.resolve(table, props)
 	disabled, by := c.disabledBy(table, props)
 	out := []Entry{{Key: keyDisabled, Value: formatValue(&disabled), Origin: by}}
-	for _, k := range policyKeys() {
+	for _, k := range entryPolicyKeys() {
+		if sectionOf(k.name) == sectionTTL && !p.TTL.Enabled {
+			continue
+		}
 		out = append(out, Entry{Key: k.name, Value: formatValue(k.field(&p)), Origin: origins[k.name]})
 	}
 	return out

@@ -198,6 +198,10 @@ func (s schema) childNames(section string) []string {
 // suggest returns advice for an unknown key: the same name in another section, a similar name in
 // this section, or the list of valid names.
 func (s schema) suggest(section, name string) string {
+	if namesTTL(name) && s[keyTTLColumn] == nil {
+		return ttlAdvice
+	}
+
 	var inOtherSections []string
 	for _, full := range slices.Sorted(maps.Keys(s)) {
 		if full == name || strings.HasSuffix(full, "."+name) {
@@ -247,7 +251,7 @@ func (sc scope) needsValue(name string) bool {
 	if key, isDefault := strings.CutPrefix(name, "defaults."); isDefault {
 		return isRetention(key)
 	}
-	return governsDeletion(name)
+	return governsDeletion(name) || sectionOf(name) == sectionTTL
 }
 
 // readEntry reads a key or, recursively, a section.
@@ -283,7 +287,7 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 		section := sectionOf(full)
 		r.violations.add(label, r.originOf(k, label), "unknown key%s", sc.schema.suggest(section, strings.TrimPrefix(full, joinKey(section, ""))))
 	case isNull(v) && !sc.needsValue(full+".enabled"):
-	case v.Kind != yaml.MappingNode:
+	case v.Kind != yaml.MappingNode || (full == sectionTTL && len(v.Content) == 0):
 		r.violations.add(label, r.originOf(v, label), "must be a mapping; valid keys: %s", strings.Join(children, ", "))
 	default:
 		if sc.sections != nil {

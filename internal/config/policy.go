@@ -102,7 +102,7 @@ func appliesTo(part, key string) bool {
 	if key == keyGracePeriod && part == "expire" {
 		return true
 	}
-	if key == keyDeletions && (part == "expire" || part == "orphans") {
+	if key == keyDeletions && (part == sectionTTL || part == "expire" || part == "orphans") {
 		return true
 	}
 	appliesToAllSections := (key == keyDisabled || key == keyExternal || key == keyBookmarks) && !strings.Contains(part, ".")
@@ -137,6 +137,8 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 			bookmarkKeys = append(bookmarkKeys, t.BookmarkKeyList()...)
 		}
 	}
+
+	p.TTL.Enabled = p.TTL.Column != ""
 
 	// Bookmark keys add up instead of overriding each other, because a key that is left out makes its job duplicate rows.
 	slices.Sort(bookmarkKeys)
@@ -216,7 +218,7 @@ func applyTablePolicy(p *Policy, origins map[string]Origin, t TablePolicy) {
 		reflect.ValueOf(k.field(p)).Elem().Set(reflect.ValueOf(k.field(from)).Elem())
 	}
 
-	for _, k := range policyKeys() {
+	for _, k := range entryPolicyKeys() {
 		o, set := t.Set[k.name]
 		if !set || origins[k.name].Kind > FromFile {
 			continue
@@ -306,7 +308,7 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 }
 
 func tableEntryKeys() []*key {
-	return append([]*key{{name: keyMatch}, {name: keyDisabled}}, policyKeys()...)
+	return append([]*key{{name: keyMatch}, {name: keyDisabled}}, entryPolicyKeys()...)
 }
 
 func (m *merger) mergeTables() {

@@ -43,6 +43,9 @@ func unknownProperties(props map[string]string) (unknown []ignoredSetting) {
 				keys = []string{keyDeletions}
 			}
 			advice = didYouMean("", propertyName(rest), known)
+			if namesTTL(rest) {
+				advice = ttlAdvice
+			}
 			if advice == "" && retentionWords.MatchString(squash(rest)) {
 				advice = "; did you mean " + propertyName("expire.older_than") + "?"
 			}
@@ -63,6 +66,9 @@ func unknownProperties(props map[string]string) (unknown []ignoredSetting) {
 func keysOfProperty(name string) []string {
 	if strings.Contains(squash(name), "bookmark") { // Any step's commit would drop the bookmark.
 		return []string{keyBookmarks}
+	}
+	if namesTTL(name) {
+		return []string{keyDeletions}
 	}
 	spellings := policySpellings()
 	if keys := resembling(name, spellings); len(keys) > 0 {

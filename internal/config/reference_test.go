@@ -31,6 +31,7 @@ func writeReference(w io.Writer) error {
 		"Storage": keyTable(keysWithPrefix(allKeys(), "storage.override"), true),
 		"Claim":   keyTable(keysWithPrefix(allKeys(), "claim."), true),
 		"Policy":  keyTable(policyKeys(), false),
+		"TTL":     keyTable(ttlKeys(), false),
 		"Spark":   keyTable(keysWithPrefix(allKeys(), "spark."), true),
 		"Metrics": keyTable(keysWithPrefix(allKeys(), "metrics."), true),
 	}

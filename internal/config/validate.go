@@ -179,7 +179,8 @@ func (c *Config) checkTables(v *Violations) {
 			v.add(label+".match", t.Set[keyMatch], "%v", err)
 		}
 
-		for _, k := range policyKeys() {
+		checkTTL(v, label, t)
+		for _, k := range entryPolicyKeys() {
 			o, set := t.Set[k.name]
 			if !set {
 				continue
@@ -194,8 +195,7 @@ func (c *Config) checkTables(v *Violations) {
 
 // checkMerged validates a table entry merged with the defaults, if the entry sets a size or the layout.
 func (c *Config) checkMerged(v *Violations, label string, t TablePolicy) {
-	isSet := func(name string) bool { _, has := t.Set[name]; return has }
-	if !slices.ContainsFunc([]string{keyTargetFileSize, keyMinFileSize, keyMaxFileSize, keyMaxGroupSize, keyStrategy, keySortOrder, keyClusterBy}, isSet) {
+	if !slices.ContainsFunc([]string{keyTargetFileSize, keyMinFileSize, keyMaxFileSize, keyMaxGroupSize, keyStrategy, keySortOrder, keyClusterBy}, t.has) {
 		return
 	}
 

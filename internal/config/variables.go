@@ -51,6 +51,8 @@ func (m *merger) checkVariables() {
 		rest, isOurs := cutProgramName(name)
 		switch {
 		case !hasValue || !isOurs || slices.Contains(known, name) || checksumVariable.MatchString(name):
+		case strings.HasPrefix(name, envPrefix+"DEFAULTS_TTL"), strings.HasPrefix(name, envPrefix+"TTL_"):
+			m.violations.add("", s.origin, "unknown variable%s", ttlAdvice)
 		case strings.HasPrefix(name, envPrefix+"DEFAULTS_"):
 			m.violations.add("", s.origin, "unknown variable%s", didYouMean("", name, known))
 		default:

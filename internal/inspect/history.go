@@ -29,6 +29,8 @@ type History struct {
 	// Snapshots counts the branch's retained snapshots, including those of other writers.
 	Snapshots int       `json:"snapshots"`
 	Removals  []Removal `json:"removals"` // of the whole table, oldest first
+	// LastChange is the time of the latest commit or removal, even if the lists start later.
+	LastChange time.Time `json:"last_change,omitzero"`
 }
 
 // Commit is a snapshot that compactor committed. Before and After are nil if they are unknown.
@@ -39,6 +41,8 @@ type Commit struct {
 	RunID      string    `json:"run_id"`
 	Before     *Size     `json:"before,omitempty"`
 	After      *Size     `json:"after,omitempty"`
+	// RecordsDropped counts the records of the data files that ttl has removed, including deleted rows.
+	RecordsDropped int64 `json:"records_dropped,omitempty"`
 
 	// ParentID is the snapshot to which a rollback of the commit returns, unless it has expired.
 	ParentID         *int64 `json:"parent_snapshot,omitempty"`
@@ -141,14 +145,21 @@ func measureSizes(ctx context.Context, tbl *table.Table, snapshots []*table.Snap
 	return sizes, nil
 }
 
-// NewHistory returns the history of the current snapshot. It reads manifests only if a summary lacks totals.
-// After an error, the history has all commits, but not all sizes or removals.
-func NewHistory(ctx context.Context, tbl *table.Table) (History, error) {
+// NewHistory returns the history of the current snapshot from the time since, which may be zero. It reads manifests only if
+// a summary lacks totals. After an error, the history has all commits, but not all sizes or removals.
+func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History, error) {
 	h := History{Commits: []Commit{}}
+	isListed := func(at time.Time) bool {
+		if at.After(h.LastChange) {
+			h.LastChange = at
+		}
+		return !at.Before(since)
+	}
+
 	var ours []*table.Snapshot
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		h.Snapshots++
-		if history.StepOf(s) != "" && s.Summary.Properties[history.KeyGuard] == "" {
+		if history.StepOf(s) != "" && s.Summary.Properties[history.KeyGuard] == "" && isListed(time.UnixMilli(s.TimestampMs).UTC()) {
 			ours = append(ours, s)
 		}
 	}
@@ -162,11 +173,14 @@ func NewHistory(ctx context.Context, tbl *table.Table) (History, error) {
 		if c.After != nil {
 			c.Before = sizeBefore(s, *c.After)
 		}
+		if history.DropsPartitions(s) {
+			c.RecordsDropped = history.Count(s, "deleted-records")
+		}
 		h.Commits = append(h.Commits, c)
 	}
 
 	removals, trashErr := listRemovals(ctx, tbl)
-	h.Removals = removals
+	h.Removals = slices.DeleteFunc(removals, func(r Removal) bool { return !isListed(r.At) })
 	return h, errors.Join(err, trashErr)
 }
 
@@ -218,16 +232,31 @@ func (c Commit) parent() string {
 	}
 }
 
-func (h History) total() string {
-	var files, bytes int64
+// effect returns the size after the last commit, and what it would be without the listed commits. The difference omits the
+// commits of other writers. isKnown is false if there are no commits, or if a size is unknown.
+func (h History) effect() (before, after Size, isKnown bool) {
 	for _, c := range h.Commits {
 		if c.After == nil {
-			return "Total: " + textfmt.Count(len(h.Commits), "commit")
+			return before, after, false
 		}
-		files = files + c.Before.files() - c.After.files()
-		bytes = bytes + c.Before.Bytes - c.After.Bytes
+		before.DataFiles += c.Before.DataFiles - after.DataFiles
+		before.DeleteFiles += c.Before.DeleteFiles - after.DeleteFiles
+		before.Bytes += c.Before.Bytes - after.Bytes
+		after = *c.After
 	}
+	return before, after, len(h.Commits) > 0
+}
 
+func (h History) total() string {
+	before, after, isKnown := h.effect()
+	if !isKnown {
+		return "Total: " + textfmt.Count(len(h.Commits), "commit")
+	}
+	return describeEffect(len(h.Commits), before.files()-after.files(), before.Bytes-after.Bytes)
+}
+
+// describeEffect sums up commits that have saved the given numbers of files and bytes, which may be negative.
+func describeEffect(commits int, files, bytes int64) string {
 	fewer := textfmt.Count(files, "fewer file")
 	less := textfmt.Bytes(bytes) + " less"
 	if files < 0 {
@@ -236,7 +265,7 @@ func (h History) total() string {
 	if bytes < 0 {
 		less = textfmt.Bytes(-bytes) + " more"
 	}
-	return fmt.Sprintf("Total: %s, %s, %s live data", textfmt.Count(len(h.Commits), "commit"), fewer, less)
+	return fmt.Sprintf("Total: %s, %s, %s live data", textfmt.Count(commits, "commit"), fewer, less)
 }
 
 // Point is the size of a table after a commit.

@@ -3,7 +3,7 @@
 // writes nothing.
 //
 // Manifests are streamed, so memory use grows with the number of partitions (see maxPartitions) and of
-// replaced files, rather than live files. Measuring overlap keeps two bounds per file, so it samples very large tables.
+// replaced files, rather than live files. Only a table with delete files needs a hash of each live file. Measuring overlap keeps two bounds per file, so it samples very large tables.
 package inspect
 
 import (
@@ -14,6 +14,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -87,6 +88,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 	sorting, _ := sortorder.Resolve(tbl, o.Order) // An invalid order has no overlap.
 	t := &healthCollector{Health: &h, meta: md, schema: md.CurrentSchema(), opts: o, partitions: map[string]*partitionTally{}, overlap: sortorder.NewOverlap(md, sorting)}
 	t.sorting = sorting
+	t.olderSpecs = map[int]int{}
 	t.costs = map[string]planner.ReadCost{}
 	from := int64(0)
 	for _, to := range []int64{1 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30, 0} {
@@ -114,11 +116,24 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 // specNote describes the data files that have an older partition spec, or returns "".
 func (c *healthCollector) specNote() string {
-	if c.Data.OlderSpecFiles == 0 {
-		return ""
+	var moving, staying int
+	for id, files := range c.olderSpecs {
+		if partition.Divides(*c.meta.PartitionSpecByID(id), c.meta.PartitionSpec(), c.schema) {
+			staying += files
+		} else {
+			moving += files
+		}
 	}
-	return fmt.Sprintf("an older partition spec applies to %s; compact --rewrite-all moves files to the current spec, "+
-		"which multiplies them if it has more partitions", textfmt.Count(c.Data.OlderSpecFiles, "data file"))
+
+	var notes []string
+	if moving > 0 {
+		notes = append(notes, "an older partition spec applies to "+textfmt.Count(moving, "data file")+"; compaction moves the files that it rewrites to the current spec")
+	}
+	if staying > 0 {
+		notes = append(notes, "an older partition spec with larger partitions applies to "+textfmt.Count(staying, "data file")+
+			"; only compact --rewrite-all moves them to the current spec, which multiplies them")
+	}
+	return strings.Join(notes, "; ")
 }
 
 // positionsNote returns advice on position delete files that slow queries, or "".
@@ -163,26 +178,45 @@ func (c *healthCollector) addSnapshot(ctx context.Context, tbl *table.Table) err
 	reader.Bounds = c.overlap != nil
 	c.sample = newOverlapSample(manifests, c.opts.Memory)
 	specs := manifest.NewSpecs(c.meta)
-	keys := make([]partition.Keys, len(manifests))
-	for i, m := range manifests {
+	var data, deletes []iceberg.ManifestFile
+	for _, m := range manifests {
 		c.Manifests.Count++
 		c.Manifests.Bytes += m.Length()
-		if m.ManifestContent() == iceberg.ManifestContentDeletes {
-			c.Manifests.DeleteCount++
+		if manifest.HasDeletes(m) {
+			deletes = append(deletes, m)
+		} else {
+			data = append(data, m)
 		}
 		if m.Length() < c.opts.ManifestSize*smallPercent/100 {
 			c.Manifests.Small++
 		}
 
-		spec, found := specs[int(m.PartitionSpecID())]
-		if !found {
+		if _, found := specs[int(m.PartitionSpecID())]; !found {
 			return fmt.Errorf("manifest %s: the table has no partition spec %d", m.FilePath(), m.PartitionSpecID())
 		}
-		keys[i].Spec = spec.PartitionSpec
 	}
-	return reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
-		c.storage.addWritten(manifests[i], e)
-		c.addEntry(&keys[i], e.DataFile())
+	c.Manifests.DeleteCount = len(deletes)
+
+	// The data files come first, because they decide which delete files are dangling.
+	var live *liveData
+	if len(deletes) > 0 {
+		live = newLiveData()
+	}
+	keys := partition.KeysByManifest(specs, data)
+	err = reader.All(ctx, data, func(i int, e iceberg.ManifestEntry) {
+		c.storage.addWritten(data[i], e)
+		live.add(&keys[i], e)
+		c.addEntry(&keys[i], e.DataFile(), false)
+	})
+	if err != nil {
+		return err
+	}
+
+	reader.Bounds = true
+	keys = partition.KeysByManifest(specs, deletes)
+	return reader.All(ctx, deletes, func(i int, e iceberg.ManifestEntry) {
+		c.storage.addWritten(deletes[i], e)
+		c.addEntry(&keys[i], e.DataFile(), live.isDangling(&keys[i], e))
 	})
 }
 
@@ -208,6 +242,7 @@ type healthCollector struct {
 	cost       planner.ReadCost            // of the table
 	overlap    *sortorder.Overlap          // nil without an order
 	sample     *overlapSample
+	olderSpecs map[int]int // the data files of each older partition spec
 	storage    storageTally
 }
 
@@ -218,8 +253,8 @@ type partitionTally struct {
 	tiers planner.TierEstimate
 }
 
-// addEntry counts one live file.
-func (c *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
+// addEntry counts one live file. A dangling delete file deletes no rows, and adds nothing to the cost of a scan.
+func (c *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile, isDangling bool) {
 	c.storage.addLive(df)
 	if manifest.IsAnchor(df) { // It has no rows, and is no work for a compaction.
 		return
@@ -231,10 +266,13 @@ func (c *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cost.Add(df)
-	if cost, isTracked := c.costs[key]; isTracked || len(c.costs) < maxPartitions {
-		cost.Add(df)
-		c.costs[key] = cost
+	records := df.Count()
+	if isDangling {
+		c.Deletes.DanglingFiles++
+		c.Deletes.DanglingRecords += records
+		records = 0
+	} else {
+		c.addCost(key, df)
 	}
 
 	switch df.ContentType() {
@@ -245,14 +283,22 @@ func (c *healthCollector) addEntry(keys *partition.Keys, df iceberg.DataFile) {
 		}
 	case iceberg.EntryContentEqDeletes:
 		c.Deletes.EqualityFiles++
-		c.Deletes.EqualityRecords += df.Count()
+		c.Deletes.EqualityRecords += records
 	default:
-		c.Deletes.Rows += df.Count()
+		c.Deletes.Rows += records
 		if table.IsDeletionVector(manifest.Canonical(df)) {
 			c.Deletes.Vectors++
 		} else {
 			c.Deletes.PositionFiles++
 		}
+	}
+}
+
+func (c *healthCollector) addCost(key string, df iceberg.DataFile) {
+	c.cost.Add(df)
+	if cost, isTracked := c.costs[key]; isTracked || len(c.costs) < maxPartitions {
+		cost.Add(df)
+		c.costs[key] = cost
 	}
 }
 
@@ -272,6 +318,7 @@ func (c *healthCollector) addDataFile(key string, spec iceberg.PartitionSpec, df
 	}
 	if spec.ID() != c.meta.DefaultPartitionSpec() {
 		c.Data.OlderSpecFiles++
+		c.olderSpecs[spec.ID()]++
 	}
 	if size > c.opts.MaxFileSize {
 		c.Data.LargeFiles++

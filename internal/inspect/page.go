@@ -38,7 +38,7 @@ var pageTemplate string
 func (p Page) WriteHTML(w io.Writer) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"comma": humanize.Comma, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
-		"bytes": textfmt.Bytes, "sum": Sum, "plots": newPlots, "ratio": ratioElement,
+		"bytes": textfmt.Bytes, "sum": Sum, "behind": Behind, "plots": newPlots, "ratio": ratioElement,
 		"noun": func(n any, noun string) string { return textfmt.Noun(toInt64(n), noun) },
 	}).Parse(pageTemplate)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/result"
 	"compactor/internal/store/tablepath"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
@@ -41,11 +42,35 @@ func (h Health) neglectNotes() (notes []string) {
 		case v.NeglectedFiles == 0:
 		case v.Disabled:
 			notes = append(notes, "disabled by the property compactor.disabled; about "+textfmt.Count(v.NeglectedFiles, "small file")+" added since the last compaction")
+		case len(v.Notes) == 0:
+			notes = append(notes, "compaction skips "+textfmt.Count(v.NeglectedFiles, "small file")+": "+v.Reason)
 		default:
 			notes = append(notes, v.Notes...)
 		}
 	}
 	return notes
+}
+
+// backlog returns how many data files wait for a compaction that is due, or that only another setting would permit.
+func (h Health) backlog() (files int64) {
+	for _, v := range h.Steps {
+		files += int64(v.NeglectedFiles)
+		if v.Step == result.StepCompact && (v.Due || v.Postponed != "") {
+			files += h.Compaction.FilesBefore - h.Compaction.FilesAfter
+		}
+	}
+	return files
+}
+
+// Behind names the tables with a large backlog, the largest first and up to a limit. It returns "" if there are none.
+func Behind(tables []Health) string {
+	behind := slices.DeleteFunc(slices.Clone(tables), func(h Health) bool { return h.backlog() < result.ManySmallFiles })
+	slices.SortStableFunc(behind, func(a, b Health) int { return cmp.Compare(b.backlog(), a.backlog()) })
+	var names []string
+	for _, h := range behind {
+		names = append(names, fmt.Sprintf("%s (%s)", h.Title(), textfmt.Count(h.backlog(), "file")))
+	}
+	return textfmt.JoinTruncated(names)
 }
 
 // Totals sums up tables. Sizes are in bytes.
@@ -152,6 +177,9 @@ func WriteRanking(w io.Writer, tables []Health, o TextOptions) error {
 	}
 	paragraph("Due: %d of %s; compaction would rewrite %s and leave about %s of %s", t.Due, textfmt.Count(t.Tables, "table"),
 		textfmt.Bytes(t.Rewrite), humanize.Comma(t.FilesAfter), textfmt.Count(t.Files, "data file"))
+	if behind := Behind(tables); behind != "" {
+		paragraph("Behind: %s", behind)
+	}
 	if t.Postponed > 0 {
 		paragraph("Postponed: %s", textfmt.Count(t.Postponed, "table"))
 	}

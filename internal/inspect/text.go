@@ -28,6 +28,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	h.writeSizeHistogram(p)
 	h.writePartitions(p)
 	p.addLine("deletes", "%s", h.Deletes.describe())
+	if d := h.Deletes; d.DanglingFiles > 0 {
+		p.addLine("  dangling", "%s of them, with %s for no live data file; compaction removes them", humanize.Comma(d.DanglingFiles), textfmt.Count(d.DanglingRecords, "record"))
+	}
 	h.writeSnapshots(p)
 
 	m := h.Manifests

@@ -32,14 +32,16 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 
 	var sections []string
 	var omissions []remark
+	healthy := 0
 	for _, group := range groupBy(tables, causeOf) {
 		first := group[0]
 		if opts.Quiet && first.Report.Status == check.Intact {
 			continue
 		}
 		if isHealthy := first.Report.Status == check.Intact && len(first.Report.Findings) == 0; isHealthy && len(tables) > 1 && !opts.Verbose {
+			healthy++
 			for _, what := range first.Report.NotChecked {
-				omissions = append(omissions, remark{table: first.Report.Table, label: "Not checked", text: what})
+				omissions = append(omissions, remark{table: first.Report.Table, text: what})
 			}
 			continue
 		}
@@ -57,9 +59,22 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 		sections = append(sections, text)
 	}
 	if len(omissions) > 0 {
-		sections = append(sections, formatRemarks(omissions, opts.Width))
+		sections = append(sections, hangingIndent("Not checked: ", describeOmissions(omissions, healthy), opts.Width))
 	}
 	return strings.Join(sections, "\n")
+}
+
+// describeOmissions lists each omission once. It names the tables unless the omission concerns all of them.
+func describeOmissions(omissions []remark, tables int) string {
+	var parts []string
+	for _, group := range groupBy(omissions, func(r remark) string { return r.text }) {
+		text := group[0].text
+		if len(group) < tables {
+			text += " in " + tablesOf(group)
+		}
+		parts = append(parts, text)
+	}
+	return strings.Join(parts, "; ")
 }
 
 // FormatCheckSummary returns the paragraph that ends the report on a selection of tables. It counts them by

@@ -19,10 +19,13 @@ func expireReason(s result.Step) string {
 	expired := textfmt.Count(len(e.Snapshots), "snapshot") + " expired"
 
 	switch s.Code {
-	case result.NothingOldEnough:
-		return "no snapshot is old enough to expire"
-	case result.NothingCanExpire:
-		return "no snapshot can expire" + keptClause(e)
+	case result.NothingOldEnough, result.NothingCanExpire:
+		reason := "nothing to expire"
+		if e.Retention != "" {
+			reason += " (retention " + e.Retention + ")"
+		}
+		// The other snapshots that stay follow from the retention, or are named by expireNotes.
+		return reason + countClause("; expire.retain_last keeps %s", e.Kept.ByCount, "old snapshot")
 	case result.WaitingForBatch:
 		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; to expire them now, run compactor expire"
 	case result.ExpirationPlanned:
@@ -61,17 +64,6 @@ func expireReason(s result.Step) string {
 	default:
 		return ""
 	}
-}
-
-// keptClause names what keeps the snapshots that are old enough to expire, or returns "". expireNotes names the refs.
-func keptClause(e *result.Expire) string {
-	k := e.Kept
-	clause := countClause("; expire.retain_last keeps %s", k.ByCount, "old snapshot") +
-		countClause("; time travel within expire.older_than needs %s", k.RecentlyHead, "old snapshot")
-	if clause == "" && k.Current > 0 && len(e.Keepers) == 0 {
-		return "; the current snapshot always stays"
-	}
-	return clause
 }
 
 // leftReason explains why an expiration did not delete unreachable files, or returns "".

@@ -27,6 +27,7 @@ func Explain(s *result.Step, checkCommand string, err error) error {
 	if s.Expire != nil {
 		s.Expire.Files.LeftReason = leftReason(*s)
 	}
+	s.Notes = append(s.Notes, ttlNotes(s.TTL)...)
 
 	if s.Code == result.Interrupted {
 		s.Reason = outcome.Message(err) + expireNotes(s.Expire)
@@ -36,7 +37,7 @@ func Explain(s *result.Step, checkCommand string, err error) error {
 		s.Notes = append(s.Notes, advice)
 	}
 	reason := reasonOf(*s, err)
-	if err == nil && s.Expire != nil && s.Expire.Retention != "" {
+	if isIdle := s.Code == result.NothingOldEnough || s.Code == result.NothingCanExpire; err == nil && s.Expire != nil && s.Expire.Retention != "" && !isIdle {
 		reason += "; the snapshot retention is " + s.Expire.Retention
 	}
 	s.Reason = reason + expireNotes(s.Expire)
@@ -61,6 +62,8 @@ func reasonOf(s result.Step, err error) string {
 		return disabledReason(s)
 	case notStartedReason(s.Code) != "":
 		return notStartedReason(s.Code)
+	case s.TTL != nil:
+		return ttlReason(s)
 	case s.Manifests != nil:
 		return manifestsReason(s)
 	case s.Statistics != nil:

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"compactor/internal/outcome"
@@ -81,14 +82,26 @@ func UnsupportedFileSystem(location string) string {
 	return "the table is on an unsupported file system: " + location
 }
 
-// WithPlanCaveat extends the reason of a dry run's step if an earlier step would change the table.
-func WithPlanCaveat(reason string, earlier []result.Step) string {
-	for _, rep := range earlier {
-		if rep.Status == outcome.Planned {
-			return strings.TrimPrefix(reason+"; the plan may change after "+rep.Step+" has run", "; ")
+// hasDependentPlans reports whether a dry run has planned a step on a table that an earlier step would change.
+func hasDependentPlans(r result.Run) bool {
+	return slices.ContainsFunc(r.Tables, func(t result.Table) bool {
+		first := slices.IndexFunc(t.Steps, func(s result.Step) bool { return s.Status == outcome.Planned })
+		return first >= 0 && slices.ContainsFunc(t.Steps[first+1:], func(s result.Step) bool { return !s.IsDisabled() })
+	})
+}
+
+// describeBehind names the tables that are behind, up to a limit for each reason. It returns "" if there are none.
+func describeBehind(tables []result.BehindTable) string {
+	labels := map[string]string{result.NotReached: "not reached", result.Unfinished: "unfinished", result.Neglected: "not compacted until a setting changes"}
+	var parts []string
+	for _, group := range groupBy(tables, func(t result.BehindTable) string { return t.Reason }) {
+		var names []string
+		for _, t := range group {
+			names = append(names, t.Table+countClause(" (%s)", t.Files, "file"))
 		}
+		parts = append(parts, labels[group[0].Reason]+": "+textfmt.JoinTruncated(names))
 	}
-	return reason
+	return strings.Join(parts, "; ")
 }
 
 // TableError returns the message of an error for a place that already names the table.

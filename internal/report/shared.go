@@ -123,11 +123,16 @@ func setupCaveat(s result.Step) (separator, caveat string) {
 func formatRemarks(remarks []remark, width int) string {
 	var b strings.Builder
 	for _, group := range groupBy(remarks, func(r remark) string { return r.text }) {
-		var names []string
-		for _, r := range group {
-			names = append(names, r.table)
-		}
-		b.WriteString(hangingIndent(group[0].label+": ", textfmt.JoinTruncated(slices.Compact(names))+": "+group[0].text, width))
+		b.WriteString(hangingIndent(group[0].label+": ", tablesOf(group)+": "+group[0].text, width))
 	}
 	return b.String()
+}
+
+// tablesOf names the tables of some remarks, up to a limit.
+func tablesOf(remarks []remark) string {
+	var names []string
+	for _, r := range remarks {
+		names = append(names, r.table)
+	}
+	return textfmt.JoinTruncated(slices.Compact(names))
 }

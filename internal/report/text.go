@@ -24,8 +24,8 @@ type TextOptions struct {
 	Width   int  // wrap lines at this many columns; 0 disables wrapping
 }
 
-// Write writes one line per step of each table, followed by a total and the use of the claim. Skipped and failed files are
-// always listed, and so is the plan of a dry run on one table. Among several tables, disabled steps
+// Write writes one line per step of each table, followed by a total, its cost and the use of the claim. Skipped and failed
+// files are always listed, and so is the plan of a dry run on one table. Among several tables, idle and disabled steps
 // are omitted, uneventful tables are only counted, and a note or a cause of failure that tables share
 // appears once.
 func Write(w io.Writer, r result.Run, opts TextOptions) error {
@@ -40,12 +40,28 @@ func Write(w io.Writer, r result.Run, opts TextOptions) error {
 		advice := "at least " + textfmt.Bytes(bytes) + ", with run --expire"
 		blocks = append(blocks, hangingIndent("Reclaimable: ", advice, opts.Width))
 	}
-	if left := describeWorkLeft(r.CountWorkLeft()); left != "" {
-		blocks = append(blocks, hangingIndent("Left for the next run: ", left, opts.Width))
+	if hasDependentPlans(r) {
+		blocks = append(blocks, hangingIndent("Note: ", "the plan may change once a table's earlier steps have run", opts.Width))
 	}
+
+	var backlog string
+	left := r.CountWorkLeft()
+	if text := describeWorkLeft(left); text != "" {
+		backlog = hangingIndent("Left for the next run: ", text, opts.Width)
+	}
+	if text := describeBehind(left.Behind); text != "" && (len(r.Tables) > 1 || backlog == "") {
+		backlog += hangingIndent("Behind: ", text, opts.Width)
+	}
+	if backlog != "" {
+		blocks = append(blocks, backlog)
+	}
+
 	var closing string
 	if total := total(r); total != "" {
 		closing = hangingIndent("Total: ", total, opts.Width)
+	}
+	if closing != "" && !r.DryRun && r.Cost != (result.Cost{}) {
+		closing += hangingIndent("Cost: ", describeCost(r.Cost), opts.Width)
 	}
 	if claim := claimTotal(r); claim != "" {
 		closing += hangingIndent("Claim: ", claim, opts.Width)
@@ -145,8 +161,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 	detail := func(label, format string, args ...any) { line("  "+label, format, args...) }
 
 	for _, s := range t.Steps {
-		isRoutine := s.Code == result.StepDisabled || (t.FoundNoWork() && s.Status == outcome.NothingToDo && !isNotable(s))
-		if isRoutine && s.ReclaimableBytes == 0 && !isOnlyTable && !opts.Verbose {
+		if isIdle := s.Status == outcome.NothingToDo && !isNotable(s); isIdle && !isOnlyTable && !opts.Verbose {
 			continue
 		}
 		line(s.Step, "%s", stepSummary(s))
@@ -167,6 +182,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 		if s.Expire != nil && s.Expire.PreviousMetadata != "" {
 			detail("before", "metadata file %s", s.Expire.PreviousMetadata)
 		}
+		writeDropped(detail, s)
 		writeRepair(detail, s, opts.Verbose)
 		writeRestore(detail, s.Restore, opts.Verbose)
 		writeProblems(detail, s)
@@ -212,7 +228,7 @@ func stepSummary(s result.Step) string {
 func impliesNoWork(s result.Step) bool {
 	switch s.Code {
 	case result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.TableUnchanged, result.NothingToCompact, result.NoTasks, result.NoResults,
-		result.NoCountableColumns, result.NothingOldEnough, result.NothingCanExpire, result.MetadataKept,
+		result.NoOldPartitions, result.NoCountableColumns, result.NothingOldEnough, result.NothingCanExpire, result.MetadataKept,
 		result.SearchNotDue, result.NoOrphans, result.RepairFinished, result.TrashListed:
 		return true
 	default:
@@ -240,6 +256,8 @@ func doneSummary(s result.Step) string {
 // writeDetails writes a step's plan, counters and IDs.
 func writeDetails(line lineFunc, s result.Step) {
 	switch {
+	case s.TTL != nil:
+		writeTTL(line, s)
 	case s.Expire != nil:
 		writeExpire(line, s)
 	case s.Manifests != nil:

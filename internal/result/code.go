@@ -2,6 +2,7 @@ package result
 
 // Step names.
 const (
+	StepTTL        = "ttl"
 	StepCompact    = "compact"
 	StepPublish    = "publish" // commits the results of distributed compaction
 	StepManifests  = "manifests"
@@ -14,7 +15,7 @@ const (
 
 // ScheduledSteps returns the names of the steps that the run command runs, in order.
 func ScheduledSteps() []string {
-	return []string{StepCompact, StepManifests, StepStatistics, StepExpire, StepOrphans}
+	return []string{StepTTL, StepCompact, StepManifests, StepStatistics, StepExpire, StepOrphans}
 }
 
 // Code says why a step ended as it did. The counts that go with it are in the [Step].
@@ -29,6 +30,10 @@ const (
 	StepDisabled // Detail names the setting if the table opts out
 	TableDropped
 	TableUnchanged // Detail has the reason of the earlier run
+
+	NoOldPartitions
+	DropPlanned
+	PartitionsDropped
 
 	NothingToCompact // Detail has the planner's explanation
 	AllFilesSkipped

@@ -12,6 +12,7 @@ type Manifests struct {
 	Where      string `json:"-"` // the filter, if any
 	Matching   int    `json:"-"` // manifests that may match it
 	Unwritable int    `json:"-"` // small manifests that cannot be rewritten
+	Waiting    int    `json:"-"` // manifests that a merge would eliminate, if those are too few for a scheduled run
 	Malformed  int    `json:"-"` // Step.Detail describes one of them
 }
 

@@ -25,6 +25,7 @@ type Run struct {
 	Tables     []Table   `json:"tables"`               // by Plan.Benefit, largest first
 	Totals     Totals    `json:"totals"`               // see CountTotals
 	WorkLeft   WorkLeft  `json:"work_left"`            // see CountWorkLeft
+	Cost       Cost      `json:"cost"`
 }
 
 // Table is the result of a run for one table.
@@ -72,6 +73,24 @@ func (t *Table) FoundNoWork() bool {
 	return t.ExitCode == 0 && (t.Status == outcome.NothingToDo || t.Status == outcome.Skipped)
 }
 
+// Cost is what a run has used. In a Go program, the values include the program's other work.
+type Cost struct {
+	Requests   int64   `json:"store_requests"` // to object stores, including retries
+	Downloaded int64   `json:"bytes_downloaded"`
+	Uploaded   int64   `json:"bytes_uploaded"`
+	CPU        Seconds `json:"cpu_seconds"`
+	PeakMemory int64   `json:"peak_memory_bytes"` // the largest resident size of the process; 0 if unknown
+}
+
+// Since returns the cost that was added to before. The peak stays that of the whole process.
+func (c Cost) Since(before Cost) Cost {
+	c.Requests -= before.Requests
+	c.Downloaded -= before.Downloaded
+	c.Uploaded -= before.Uploaded
+	c.CPU -= before.CPU
+	return c
+}
+
 // WorkLeft is the work that a run leaves for the next run. Groups, Files and Bytes count the planned
 // input of the compactions that were started.
 type WorkLeft struct {
@@ -79,12 +98,61 @@ type WorkLeft struct {
 	Files            int   `json:"files"`
 	Bytes            int64 `json:"bytes"`
 	TablesNotReached int   `json:"tables_not_reached"` // deferred or stopped before their first step
+
+	Behind []BehindTable `json:"tables_behind,omitempty"`
+}
+
+// BehindTable is a table whose maintenance is not up to date after the run.
+type BehindTable struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`          // not-reached, unfinished or neglected
+	Files  int    `json:"files,omitempty"` // that are left or neglected, as far as they are known
+}
+
+// Values of BehindTable.Reason.
+const (
+	NotReached = "not-reached" // the run ended before the table's first step
+	Unfinished = "unfinished"  // a step has left work for the next run
+	Neglected  = "neglected"   // the table has many small files that stay until a setting changes
+)
+
+// ManySmallFiles is the number of files to merge from which a table counts as behind.
+const ManySmallFiles = 100
+
+// Behind returns why the table is behind. The reason is empty if it is not.
+func (t *Table) Behind() BehindTable {
+	if (t.Status == outcome.Deferred || t.Status == outcome.Stopped) && len(t.Steps) == 0 {
+		return BehindTable{Table: t.Table, Reason: NotReached}
+	}
+
+	var left, neglected int
+	isUnfinished := false
+	for _, s := range t.Steps {
+		left += s.FilesLeft
+		if s.TTL != nil {
+			left += s.TTL.FilesLeft
+		}
+		neglected += s.NeglectedFiles
+		isUnfinished = isUnfinished || s.WasDeferred
+	}
+	switch {
+	case isUnfinished || left > 0:
+		return BehindTable{Table: t.Table, Reason: Unfinished, Files: left}
+	case neglected >= ManySmallFiles:
+		return BehindTable{Table: t.Table, Reason: Neglected, Files: neglected}
+	default:
+		return BehindTable{}
+	}
 }
 
 // CountWorkLeft sums up the work left in the report's tables.
 func (r Run) CountWorkLeft() (left WorkLeft) {
 	for _, t := range r.Tables {
-		if (t.Status == outcome.Deferred || t.Status == outcome.Stopped) && len(t.Steps) == 0 {
+		behind := t.Behind()
+		if behind.Reason != "" {
+			left.Behind = append(left.Behind, behind)
+		}
+		if behind.Reason == NotReached {
 			left.TablesNotReached++
 		}
 		for _, s := range t.Steps {

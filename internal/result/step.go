@@ -60,6 +60,7 @@ type Step struct {
 	ConcurrentCommits []ConcurrentCommit `json:"foreign_commits,omitempty"`
 	KeptFiles         []string           `json:"kept_files,omitempty"` // uncommitted files that are unsafe to delete
 	Plan              *Plan              `json:"plan,omitempty"`       // dry run
+	TTL               *TTL               `json:"ttl,omitempty"`
 	Manifests         *Manifests         `json:"manifests,omitempty"`
 	Statistics        *Statistics        `json:"statistics,omitempty"`
 	Expire            *Expire            `json:"expire,omitempty"`

@@ -19,6 +19,8 @@ type Totals struct {
 	// Repartitions is as in GroupTotals: FilesWritten is then only a lower bound.
 	Repartitions bool `json:"repartitions,omitempty"`
 
+	Dropped Dropped `json:"dropped"` // by ttl
+
 	SnapshotsExpired int   `json:"snapshots_expired"`
 	FilesDeleted     int   `json:"files_deleted"` // including those purged from a trash
 	BytesFreed       int64 `json:"bytes_freed"`
@@ -56,6 +58,9 @@ func (t *Totals) addDone(s Step) {
 	t.ReclaimableBytes += s.ReclaimableBytes
 	t.addRewrite(s.Rewritten)
 
+	if s.TTL != nil { // Its counts are those of the plan only in a dry run.
+		t.Dropped.Add(s.TTL.Dropped)
+	}
 	if e := s.Expire; e != nil {
 		t.addPurge(e.Files.Trash)
 		t.addDead(e.Files.Deleted, e.Files.DeletedBytes, e.Files.Trash)

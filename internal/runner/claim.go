@@ -66,7 +66,7 @@ func (r *Runner) acquire(ctx context.Context, key claim.Key, task *progress.Task
 	}
 	held, err := r.Claimer.Acquire(ctx, key, opts)
 
-	task.SetActivity("working")
+	task.SetActivity(progress.Working)
 	switch {
 	case errors.Is(err, claim.ErrHeld) && isShort:
 		err = fmt.Errorf("%w: %w", ErrMaxDuration, err)

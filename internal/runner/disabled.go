@@ -54,8 +54,12 @@ func (t Target) countNeglectedFiles(view *table.Table) int {
 		return 0
 	}
 
-	// Compaction may leave larger files alone, because merging them gains too little.
+	return int(history.SmallFilesSinceRewrite(view, t.NeglectedFileSize()))
+}
+
+// NeglectedFileSize returns the size in bytes below which a file counts as neglected if no compaction merges it. Compaction
+// may leave larger files alone, because merging them gains too little.
+func (t Target) NeglectedFileSize() int64 {
 	target := int64(t.Policy.Compact.TargetFileSize)
-	small := min(target/4, planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), target))
-	return int(history.SmallFilesSinceRewrite(view, small))
+	return min(target/4, planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), target))
 }

@@ -92,7 +92,7 @@ func (r *Runner) precheckTables(ctx context.Context, runs []*tableRun, j Job) {
 		}
 
 		var found verdict
-		run.report, found = tgt.precheck(ctx, j, s.Memory)
+		run.report, found = tgt.precheck(ctx, r.jobFor(run.ident, j), s.Memory)
 		run.idle = found == isIdle
 		if run.idle {
 			r.Progress.NextTable()

@@ -56,6 +56,8 @@ type Runner struct {
 	// NewRun sets the remaining fields.
 	RunID   string
 	Started time.Time
+	// costBefore is what the process had used when the run started.
+	costBefore result.Cost
 	// Index records the tables that the run lists and loads, for the searches for other users of a table's files.
 	Index   *ownership.Index
 	Deletes *gc.Budget // how many files the run may still delete; nil means no limit
@@ -89,12 +91,16 @@ func (r *Runner) NewRun(options ...any) (*Runner, error) {
 	// A Go program keeps its catalog for many runs. A cached manifest would hide that the file has been lost since.
 	if r.Catalog != nil {
 		r.Catalog.Store().ClearCache()
+		r.Progress.ShowTraffic(r.Catalog.Store().Traffic)
 	}
 
 	run := *r
 	run.Config = cfg
 	run.RunID = cmp.Or(r.RunID, uuid.NewString())
 	run.Started = cmp.Or(r.Started, time.Now().UTC())
+	if r.Started.IsZero() { // The command's run includes the start of the process.
+		run.costBefore = r.costSoFar()
+	}
 	run.Index = &ownership.Index{}
 	run.causes = &sync.Map{}
 	run.warned = &sync.Map{}
@@ -152,6 +158,14 @@ type Job struct {
 	selection Selection // the expansion of Tables; set by Runner.Run
 	// sharesMemory is true if small tables are worked on concurrently, and the others alone; see Runner.mayShare.
 	sharesMemory bool
+}
+
+// jobFor returns j with the steps that it has for one table.
+func (r *Runner) jobFor(ident table.Identifier, j Job) Job {
+	if !j.Explicit {
+		j.Steps = r.ScheduledFor(ident, j.Steps)
+	}
+	return j
 }
 
 // hasAccess reports whether a step of the job has the given Traits.Access.
@@ -227,6 +241,7 @@ func (r *Runner) Run(ctx context.Context, j Job) (*Report, error) {
 	rep.Tables = tables
 	rep.Totals = rep.CountTotals()
 	rep.WorkLeft = rep.CountWorkLeft()
+	rep.Cost = r.costSoFar().Since(r.costBefore)
 	rep.Errs = map[string]error{}
 	for i, t := range tables {
 		rep.Errs[t.Table] = errs[i]
@@ -280,7 +295,7 @@ func (r *Runner) runTables(ctx context.Context, j Job) (reports []result.Table, 
 	r.forEachTurn(ctx, queue, j, func(i int, turn turn) {
 		r.Progress.NextTable()
 		run := queue[i]
-		run.report, run.errs = r.runTable(ctx, run.ident, j, turn)
+		run.report, run.errs = r.runTable(ctx, run.ident, r.jobFor(run.ident, j), turn)
 
 		// Log a failure right away, because there is no report if a later table kills the process.
 		if t := run.report; i+1 < len(queue) && t.ExitCode != 0 && t.Status != outcome.Stopped && t.Cause == "" {

@@ -35,6 +35,9 @@ type Traits struct {
 	// Recovers is true for a step that recovers a table, such as repair or restore. It runs even on a disabled table,
 	// because operators need it while the table's maintenance is turned off.
 	Recovers bool
+	// IsOptIn is true for a step that a scheduled run neither runs nor reports, unless the configuration enables it for the
+	// table by name.
+	IsOptIn bool
 	// FollowsBranch is true if the step works on the policy's branch rather than on main.
 	FollowsBranch bool
 	// Distributed is true if other processes take part in the step. The step then runs even on a table that looks idle.
@@ -96,6 +99,12 @@ func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 		_ = report.Explain(&rep, "", nil) // It returns no error of its own.
 	}
 	return rep, true
+}
+
+// ScheduledFor returns the steps that a scheduled run includes for a table; see Traits.IsOptIn.
+func (r *Runner) ScheduledFor(ident table.Identifier, steps []Operation) []Operation {
+	policy := r.Config.PolicyFor(policyName(ident), nil)
+	return slices.DeleteFunc(slices.Clone(steps), func(op Operation) bool { return op.Traits().IsOptIn && !*policy.Switch(op.Traits().Name) })
 }
 
 // notStarted returns the result of a step that did not run, with the status NothingToDo. code gives the reason, such as

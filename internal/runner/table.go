@@ -111,9 +111,6 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		// Run the step, and stop if its outcome rules out the later steps.
 		rep, err := stepTarget.runStep(ctx, op)
 		err = outcome.WithCancelCause(ctx, err)
-		if r.DryRun && rep.Status != "" {
-			rep.Reason = report.WithPlanCaveat(rep.Reason, out.Steps)
-		}
 		out.Steps = append(out.Steps, rep)
 		errs = append(errs, err)
 		if _, panicked := errors.AsType[*parallel.PanicError](err); panicked || outcome.EndsTable(err) || rep.Code == result.TableDropped {

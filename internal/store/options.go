@@ -89,8 +89,6 @@ type Options struct {
 	// overhead. It must be 0, for no limit, or at least MinBytesPerSecond. The burst size is a quarter
 	// of a second's worth. Local files are exempt.
 	BytesPerSecond int64
-	// OnTraffic, if set, is called concurrently with the bytes that count for BytesPerSecond. It must not block.
-	OnTraffic func(read, written int)
 	// ManifestCacheBytes is the capacity of the in-memory cache of remote manifests and manifest
 	// lists; 0 disables the cache.
 	ManifestCacheBytes int64
@@ -149,4 +147,10 @@ func (o Options) WithDefaults() Options {
 		o.MaxRequests = min(o.MaxRequests, maxWaitSeconds*min(o.RequestsPerSecond, o.MaxRequests))
 	}
 	return o
+}
+
+// Traffic counts what Options.RequestsPerSecond and Options.BytesPerSecond limit. Local files cause none.
+type Traffic struct {
+	Requests             int64 // including retries
+	Downloaded, Uploaded int64 // bytes, including headers and TLS overhead
 }

@@ -3,7 +3,6 @@ package maintenance
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/apache/iceberg-go/table"
@@ -12,11 +11,11 @@ import (
 	"compactor/internal/engine"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/snapshot"
+	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/report"
-	"compactor/internal/report/progress"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 	"compactor/internal/step/compact"
@@ -204,6 +203,13 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 		rep.NeglectedFiles = rep.ActiveFiles
 		rep.Notes = append(rep.Notes, report.NeverIdle(rep.ActiveFiles, t.Policy.Compact.MinPartitionIdle.String(), maxSnapshotAge(t).String()))
 	}
+	if slices.ContainsFunc(rep.Skipped, func(s planner.Skip) bool { return s.Limitation == outcome.LimitationFileFormat }) {
+		files, countErr := compact.CountUnsupportedFiles(ctx, t.Table, t.NeglectedFileSize(), t.Policy.Compact.MinInputFiles)
+		rep.NeglectedFiles += files
+		if countErr != nil {
+			t.Log.Warn().Err(countErr).Str("table", t.Name).Msg("cannot count the small files of an unsupported format")
+		}
+	}
 	return explained(t, rep, err)
 }
 
@@ -276,7 +282,8 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 		plan.MaxGroupBytes = min(plan.MaxGroupBytes, 2*plan.TargetFileSize)
 	}
 
-	bars := &groupProgress{sink: r.Progress, table: t.Name, open: map[string]*progress.Task{}}
+	bars := &groupProgress{sink: r.Progress, step: t.Task, table: t.Name}
+	o.OnRound = bars.startRound
 	rewriter := engine.New(engine.Options{
 		Memory:         max(0, t.Memory-o.Plan.Reserved),
 		Reserved:       o.Plan.Reserved,
@@ -352,37 +359,4 @@ func (compactOp) FindCold(ctx context.Context, t runner.Target, rep result.Step)
 		return nil, err
 	}
 	return cold, nil
-}
-
-// groupProgress shows a progress bar for each file group being rewritten.
-type groupProgress struct {
-	sink  *progress.Sink
-	table string
-	mu    sync.Mutex
-	open  map[string]*progress.Task // the bars, by file group
-}
-
-// update advances the bar of the file group that p describes. It creates the bar on the group's first update, and ends
-// it once all rows are done. It is safe for concurrent use.
-func (g *groupProgress) update(p engine.Progress) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	task, ok := g.open[p.Group]
-	if !ok {
-		task = g.sink.Start(g.table+" "+p.Group, p.Bytes)
-		g.open[p.Group] = task
-	}
-	task.Set(p.BytesDone)
-	if p.RowsDone >= p.RowsTotal {
-		task.Done()
-	}
-}
-
-// done ends all bars, including those of groups that did not finish.
-func (g *groupProgress) done() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, task := range g.open {
-		task.Done()
-	}
 }

@@ -270,7 +270,7 @@ func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error)
 // already hold the table's measurements.
 func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	tgt.ManifestsOnly = true
-	for _, op := range scheduled(RunOptions{}) {
+	for _, op := range tgt.Runner.ScheduledFor(tgt.Table.Identifier(), scheduled(RunOptions{})) {
 		name := op.Traits().Name
 		// Reuse the measurements in h, instead of estimating the storage or listing the files again.
 		switch name {

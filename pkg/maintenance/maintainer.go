@@ -189,9 +189,10 @@ type RunOptions struct {
 	Verify bool
 }
 
-// Run applies the steps that each table's policy enables, in this order: compaction, the manifest rewrite, statistics,
-// expiration and orphan removal. Only the first two are enabled by default. If a slow writer has committed a file that
-// orphan removal had moved to the trash, Run first restores the file, and reports that as a step.
+// Run applies the steps that each table's policy enables, in this order: ttl, compaction, the manifest rewrite,
+// statistics, expiration and orphan removal. Only compaction and the manifest rewrite are enabled by default. If a slow
+// writer has committed a file that orphan removal had moved to the trash, Run first restores the file, and reports that
+// as a step.
 //
 // Run is meant to be called regularly. It may leave work that is not yet worth its cost for a later call, and it skips
 // without an error a step that does not apply to a table. It continues after a table fails, and returns the most severe
@@ -212,7 +213,8 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Repo
 // properties or in the tables section of Config.YAML. A table that is disabled altogether is changed only by a repair
 // or a restore.
 //
-// Repairing, restoring and a sharded compaction require tables to be the name of exactly one table.
+// Repairing, restoring and a sharded compaction require tables to be the name of exactly one table. The ttl step
+// requires names.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
 	isNil := func(step Step) bool { return !reflect.Indirect(reflect.ValueOf(step)).IsValid() }
 	if len(steps) == 0 || slices.ContainsFunc(steps, isNil) {
@@ -239,6 +241,8 @@ func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (R
 		switch {
 		case op.Traits().Recovers && !isOneTable:
 			return Report{}, outcome.Usagef("%s requires the name of exactly one table", name)
+		case op.Traits().IsOptIn && (tables.All || len(tables.Globs) > 0):
+			return Report{}, outcome.Usagef("%s removes rows, and so requires the names of its tables; it takes no glob", name)
 		case isSharded && !isOneTable:
 			return Report{}, outcome.Usagef("a shard requires the name of exactly one table")
 		case job.Configs[name] != nil:

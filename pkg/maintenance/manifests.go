@@ -48,6 +48,10 @@ func (m *Maintainer) RewriteManifests(ctx context.Context, ident table.Identifie
 	return newManifestsResult(rep), err
 }
 
+// minManifestsSavedByRun is how many manifests a merge must eliminate in a scheduled run. Query planning does not notice
+// fewer, whereas any commit can make the concurrent update of another engine fail.
+const minManifestsSavedByRun = 10
+
 // manifestsOp is the runner.Operation of the manifests step. All of its options come from the table's policy.
 type manifestsOp struct{}
 
@@ -63,6 +67,9 @@ func (manifestsOp) Run(ctx context.Context, t runner.Target) (result.Step, error
 	p := t.Policy.Manifests
 	o := manifests.Options{TargetSize: int64(p.TargetSize), Where: p.Where, Memory: t.Memory, DryRun: t.DryRun, Cold: t.ColdManifests()}
 	o.SmallFileBytes = planner.SmallFileSize(int64(t.Policy.Compact.MinFileSize), int64(t.Policy.Compact.TargetFileSize))
+	if t.IsScheduled() {
+		o.MinSaved = minManifestsSavedByRun
+	}
 	rep, err := manifests.Run(ctx, rewriteConfig(t), t.Table, runner.Hooked(t.Runner, o))
 	return explained(t, rep, err)
 }

@@ -30,6 +30,7 @@ type TableResult struct {
 	Status Status // the most severe status of the table's steps
 	Err    error  // the most severe error of the table, or nil
 
+	TTL *TTLResult
 	// Compact is the result of the compaction, or of publishing a distributed compaction (a step with PublishOptions).
 	Compact    *CompactResult
 	Manifests  *ManifestsResult
@@ -52,6 +53,8 @@ func newReport(raw *runner.Report) Report {
 		out := TableResult{Table: t.Table, Status: Status(t.Status), Err: raw.Errs[t.Table]}
 		for _, s := range t.Steps {
 			switch s.Step {
+			case result.StepTTL:
+				out.TTL = new(newTTLResult(s))
 			case result.StepCompact, result.StepPublish:
 				out.Compact = new(newCompactResult(s))
 			case result.StepManifests:

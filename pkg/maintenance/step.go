@@ -21,8 +21,8 @@ import (
 )
 
 // Step tells [Maintainer.Apply] which step to run, and with which options. It is a value of one of these types:
-// [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions], [OrphanOptions], [RepairOptions],
-// [RestoreOptions] or [PublishOptions].
+// [TTLOptions], [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions], [OrphanOptions],
+// [RepairOptions], [RestoreOptions] or [PublishOptions].
 type Step interface {
 	// build validates the options and returns the operation that the runner applies to each table. The operation keeps
 	// the options that no policy can set. Options with a key tag reach it through the table's policy.
@@ -33,7 +33,7 @@ type Step interface {
 // optional methods of an operation by type assertion, and would silently ignore a method with the wrong signature.
 // These declarations make that a compile error.
 var (
-	_                    = []runner.Recurring{compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
+	_                    = []runner.Recurring{ttlOp{}, compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 	_                    = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
 	_ runner.ColdFinder  = compactOp{}
 	_ runner.WorkFinder  = compactOp{}
@@ -42,10 +42,11 @@ var (
 
 // scheduled returns the steps of a scheduled run in order, whether or not a policy enables them.
 //
-// Compaction and the manifest rewrite come before expiration, so that the files they replace can expire. Statistics
-// also precede expiration, so that the statistics of an expiring snapshot can be reused. Orphan removal comes last.
+// Old partitions are dropped first, so that they are not compacted. Compaction and the manifest rewrite come before
+// expiration, so that the files they replace can expire. Statistics also precede expiration, so that the statistics of
+// an expiring snapshot can be reused. Orphan removal comes last.
 func scheduled(o RunOptions) []runner.Operation {
-	return []runner.Operation{compactOp{Verify: o.Verify}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
+	return []runner.Operation{ttlOp{}, compactOp{Verify: o.Verify}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
 }
 
 // commitConfig returns the settings with which a step acquires the claim on the table t and commits to it. They come
@@ -76,9 +77,8 @@ func summaryKeys(p config.Policy) bookmark.Keys {
 	return bookmark.Keys{Named: p.BookmarkKeyList(), Harmless: p.Expire.HarmlessSummaryKeyList()}
 }
 
-// rewriteConfig is like commitConfig, but for compaction and the manifest rewrite, whose snapshots change no rows and
-// can wait. In a scheduled run, it postpones the step while a commit to main would keep a branch or a staged snapshot
-// from being published.
+// rewriteConfig is like commitConfig, but for the steps whose snapshots can wait. In a scheduled run, it postpones the
+// step while a commit to main would keep a branch or a staged snapshot from being published.
 func rewriteConfig(t runner.Target) commit.Config {
 	cfg := commitConfig(t)
 	cfg.WaitsForPublish = t.IsScheduled()

@@ -39,7 +39,7 @@ func TakesFollowers(s *table.Snapshot) bool {
 // Followers returns the sorted names of the branches that a commit to main takes along; see TakesFollowers. They
 // point at the head of main, and satisfy IsPublished. meta must not be the view of another branch.
 func Followers(meta table.Metadata) []string {
-	return slices.DeleteFunc(levelBranches(meta), func(name string) bool { return !IsPublished(meta, name) })
+	return slices.DeleteFunc(LevelBranches(meta), func(name string) bool { return !IsPublished(meta, name) })
 }
 
 // RollbackFollowers returns the branches that a rollback of main may take along: they point at its head, and compactor has
@@ -50,7 +50,7 @@ func RollbackFollowers(meta table.Metadata) []string {
 	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
 		moved = append(moved, movedBranches(s)...)
 	}
-	return slices.DeleteFunc(levelBranches(meta), func(name string) bool { return !slices.Contains(moved, name) })
+	return slices.DeleteFunc(LevelBranches(meta), func(name string) bool { return !slices.Contains(moved, name) })
 }
 
 // WasAhead reports whether an earlier version of a table shows that the named branch had commits that main lacked then,
@@ -64,8 +64,8 @@ func WasAhead(earlier table.Metadata, branch string, published map[int64]bool) b
 	return main == nil || (head.SnapshotID != main.SnapshotID && table.IsAncestorOf(head.SnapshotID, main.SnapshotID, earlier.SnapshotByID))
 }
 
-// levelBranches returns the sorted names of the other branches that point at the head of main.
-func levelBranches(meta table.Metadata) (names []string) {
+// LevelBranches returns the sorted names of the other branches that point at the head of main.
+func LevelBranches(meta table.Metadata) (names []string) {
 	head := meta.CurrentSnapshot()
 	for name, ref := range meta.Refs() {
 		if head != nil && name != table.MainBranch && ref.SnapshotRefType == table.BranchRef && ref.SnapshotID == head.SnapshotID {

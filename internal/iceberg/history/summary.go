@@ -112,7 +112,11 @@ func StepOf(s *table.Snapshot) string {
 const (
 	stepCompact = "compact"
 	stepRepair  = "repair"
+	stepTTL     = "ttl"
 )
+
+// DropsPartitions reports whether s is a snapshot in which compactor has removed old partitions with all of their rows.
+func DropsPartitions(s *table.Snapshot) bool { return StepOf(s) == stepTTL }
 
 // LastCompaction returns when compactor last committed a compaction, according to the retained history of
 // the current snapshot. It returns the zero time if there is no such snapshot.

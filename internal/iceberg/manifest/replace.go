@@ -25,6 +25,9 @@ type FileChanges struct {
 	// that inherit their sequence number. See guard.go.
 	Guard      table.Operation
 	SmallBytes int64 // See Writer.Separate.
+	// MoveBranches, if not empty, names the other branches that move to the snapshot, in place of the Followers. They must
+	// point at its parent.
+	MoveBranches []string
 }
 
 // AddedFile is a new file. Sequence is its data sequence number, or nil to inherit the commit's. Format
@@ -82,19 +85,23 @@ func (r *Replacement) Stage(ctx context.Context, tbl *table.Table, files *tablei
 		r.staged[m.Path] = true
 	}
 	maps.Copy(summary, properties)
-	if !changes.needsGuard() {
-		return c.Stage(ctx, time.Now(), manifests, summary)
-	}
-
 	snap, err := c.writeSnapshot(ctx, time.Now(), manifests, summary)
 	if err != nil {
 		return table.TableCommit{}, err
 	}
-	guard, err := c.stageGuard(ctx, snap, manifests[len(r.changed):], changes, properties)
-	if err != nil {
-		return table.TableCommit{}, err
+
+	snapshots := []*table.Snapshot{snap}
+	if changes.needsGuard() {
+		guard, err := c.stageGuard(ctx, snap, manifests[len(r.changed):], changes, properties)
+		if err != nil {
+			return table.TableCommit{}, err
+		}
+		snapshots = append(snapshots, guard)
 	}
-	return NewRequest(tbl, snap, guard), nil
+	if len(changes.MoveBranches) > 0 {
+		return newRequest(tbl, changes.MoveBranches, snapshots...), nil
+	}
+	return NewRequest(tbl, snapshots...), nil
 }
 
 // apply writes the manifests for changes and returns all manifests of the new snapshot, starting with

@@ -16,6 +16,11 @@ func NewRequest(tbl *table.Table, snapshots ...*table.Snapshot) table.TableCommi
 	if !slices.ContainsFunc(snapshots, func(s *table.Snapshot) bool { return !history.TakesFollowers(s) }) {
 		followers = Followers(tbl)
 	}
+	return newRequest(tbl, followers, snapshots...)
+}
+
+// newRequest is like NewRequest, but moves the given branches, whatever the snapshots change.
+func newRequest(tbl *table.Table, followers []string, snapshots ...*table.Snapshot) table.TableCommit {
 	last := snapshots[len(snapshots)-1]
 	history.SetMovedBranches(last.Summary.Properties, followers)
 

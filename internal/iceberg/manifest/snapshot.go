@@ -21,15 +21,33 @@ func OpenSnapshot(ctx context.Context, tbl *table.Table, snapshot *table.Snapsho
 	return r, manifests, err
 }
 
+// lowerBounds returns the partition fields of a manifest, and the normalized lower bounds that the manifest list records
+// for them. A bound is nil if it is missing.
+func (r Reader) lowerBounds(m iceberg.ManifestFile) (fields []field, bounds []any) {
+	_, fields = r.partitioning(m)
+	summaries := m.Partitions()
+	for i := range min(len(fields), len(summaries)) {
+		bounds = append(bounds, summaryBound(fields[i].typ, summaries[i].LowerBound))
+	}
+	return fields, bounds
+}
+
+// LowestPartition returns the normalized lower bounds that the manifest list records for the partition fields of m, by
+// field ID. A bound is nil if it is missing.
+func (r Reader) LowestPartition(m iceberg.ManifestFile) map[int]any {
+	fields, bounds := r.lowerBounds(m)
+	lowest := make(map[int]any, len(bounds))
+	for i, bound := range bounds {
+		lowest[fields[i].id] = bound
+	}
+	return lowest
+}
+
 // SortByPartition sorts manifests by partition spec, lower partition bounds and sequence number.
 func (r Reader) SortByPartition(manifests []iceberg.ManifestFile) {
 	lowest := make(map[iceberg.ManifestFile][]any, len(manifests))
 	for _, m := range manifests {
-		_, fields := r.partitioning(m)
-		summaries := m.Partitions()
-		for i := range min(len(fields), len(summaries)) {
-			lowest[m] = append(lowest[m], summaryBound(fields[i].typ, summaries[i].LowerBound))
-		}
+		_, lowest[m] = r.lowerBounds(m)
 	}
 
 	slices.SortStableFunc(manifests, func(a, b iceberg.ManifestFile) int {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/scalar"
@@ -112,4 +113,18 @@ func (k *Keys) Of(df iceberg.DataFile) string {
 		k.key = Key(k.Spec, df.Partition())
 	}
 	return k.key
+}
+
+// Hash returns a hash of the spec and the partition of a file.
+func (k *Keys) Hash(df iceberg.DataFile) uint64 {
+	return xxh3.HashStringSeed(k.Of(df), uint64(k.Spec.ID()))
+}
+
+// KeysByManifest returns one Keys for each manifest, so that the manifests can be read concurrently.
+func KeysByManifest(specs manifest.Specs, manifests []iceberg.ManifestFile) []Keys {
+	keys := make([]Keys, len(manifests))
+	for i, m := range manifests {
+		keys[i].Spec = specs[int(m.PartitionSpecID())].PartitionSpec
+	}
+	return keys
 }

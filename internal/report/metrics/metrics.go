@@ -2,7 +2,7 @@
 // node exporter textfile or a Pushgateway.
 //
 // The process has exited by the time it is scraped, so the metrics are gauges and histograms of the
-// last run rather than counters. To bound cardinality, only the metrics of failing, disabled or neglected tables
+// last run rather than counters. To bound cardinality, only the metrics of failing, disabled, neglected or unfinished tables
 // have a table label, and only for a limited number of tables.
 package metrics
 
@@ -30,6 +30,7 @@ const (
 	nameLastSuccess   = "compactor_last_success_timestamp_seconds"
 	nameTableExitCode = "compactor_table_exit_code"
 	nameTableDisabled = "compactor_table_disabled"
+	nameTableBehind   = "compactor_table_behind"
 	nameNeglected     = "compactor_table_neglected_files"
 	nameNotApplicable = "compactor_steps_not_applicable"
 )
@@ -41,11 +42,16 @@ func Definitions() []Definition {
 		{"compactor_last_run_timestamp_seconds", gauge, nil, "When the last run ended, Unix time."},
 		{nameLastSuccess, gauge, nil, "When the last run with exit code 0 ended, Unix time. A run that fails or defers all of its work keeps the value."},
 		{"compactor_run_duration_seconds", gauge, nil, "How long the last run took."},
+		{"compactor_run_cpu_seconds", gauge, nil, "CPU time of the last run."},
+		{"compactor_run_peak_memory_bytes", gauge, nil, "Peak resident memory of the last run."},
+		{"compactor_store_requests", gauge, nil, "Requests that the last run sent to object stores, including retries."},
+		{"compactor_store_bytes", gauge, []string{"direction"}, "Bytes that the last run downloaded from (in) and uploaded to (out) object stores."},
 		{"compactor_run_exit_code", gauge, nil, "Exit code of the last run."},
 		{"compactor_build_info", gauge, []string{"version"}, "Always 1, labeled with the compactor version."},
 		{"compactor_tables", gauge, []string{"status"}, "Tables of the last run by status."},
 		{nameTableExitCode, gauge, []string{"table"}, "Exit code of each table whose latest maintenance was unsuccessful, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameTableDisabled, gauge, []string{"table"}, "1 for each table that a property, the configuration or ColdFront disables, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameTableBehind, gauge, []string{"table"}, "1 for each table that its latest run did not reach or left unfinished, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameNeglected, gauge, []string{"table"}, "Small files that stay in each table until a setting changes, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_steps", gauge, []string{"step", "status"}, "Steps of the last run by status."},
 		{nameNotApplicable, gauge, []string{"step", "reason"}, "Steps of the last run that skipped a table, or some of its files, because they do not apply. These are not failures."},
@@ -53,6 +59,7 @@ func Definitions() []Definition {
 		{"compactor_files", gauge, []string{"direction"}, "Data files the last run read (in) and wrote (out) in compactions that were committed."},
 		{"compactor_bytes", gauge, []string{"direction"}, "Bytes of data files read (in) and written (out) by committed compactions."},
 		{"compactor_rows", gauge, []string{"direction"}, "Rows read (in), written (out) and removed by delete files (deleted) in committed compactions."},
+		{"compactor_rows_dropped", gauge, nil, "Rows in the partitions that ttl dropped in the last run."},
 		{"compactor_small_files_left", gauge, nil, "Data files below the minimum size that remain after compaction."},
 		{"compactor_delete_files_removed", gauge, nil, "Obsolete delete files removed by the last run."},
 		{"compactor_equality_delete_files_converted", gauge, nil, "Equality delete files converted to position deletes or deletion vectors."},
@@ -82,7 +89,7 @@ func labelValues() map[string][]string {
 		"compactor_files": {"in", "out"}, "compactor_bytes": {"in", "out"}, "compactor_rows": {"in", "out", "deleted"},
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
 		"compactor_deleted_bytes": {"freed", "trashed"}, "compactor_step_duration_seconds": result.ScheduledSteps(),
-		nameTableDisabled: {""}, nameNeglected: {""},
+		nameTableDisabled: {""}, nameNeglected: {""}, nameTableBehind: {""}, "compactor_store_bytes": {"in", "out"},
 	}
 	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))
@@ -161,6 +168,10 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 	c.set("compactor_last_run_timestamp_seconds", unixSeconds(rep.FinishedAt))
 	c.set("compactor_run_duration_seconds", rep.FinishedAt.Sub(rep.StartedAt).Seconds())
 	c.set("compactor_run_exit_code", float64(rep.ExitCode))
+	c.set("compactor_run_cpu_seconds", time.Duration(rep.Cost.CPU).Seconds())
+	addToGauge(c, "compactor_run_peak_memory_bytes", rep.Cost.PeakMemory)
+	addToGauge(c, "compactor_store_requests", rep.Cost.Requests)
+	addToGauge(c, "compactor_store_bytes", rep.Cost.Downloaded, rep.Cost.Uploaded)
 	c.set("compactor_build_info", 1, rep.Version)
 
 	if rep.ExitCode == 0 && !deferredAllWork(rep) {
@@ -171,6 +182,7 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 	left := rep.CountWorkLeft()
 	addToGauge(c, "compactor_deleted_bytes", totals.BytesFreed, totals.BytesTrashed)
 	addToGauge(c, "compactor_reclaimable_bytes", totals.ReclaimableBytes)
+	addToGauge(c, "compactor_rows_dropped", totals.Dropped.Rows)
 	addToGauge(c, "compactor_groups_left", left.Groups)
 	addToGauge(c, "compactor_files_left", left.Files)
 	addToGauge(c, "compactor_bytes_left", left.Bytes)
@@ -190,7 +202,22 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 	}
 	c.setTables(nameTableExitCode, earlier, exitCodes, gone)
 	c.setNeglect(rep, earlier, gone)
+	c.setBehind(rep, earlier, gone)
 	return c
+}
+
+// setBehind sets the metric of the tables with a backlog. Only a run that includes compaction can show that it has ended.
+func (c *collector) setBehind(rep result.Run, earlier published, gone Gone) {
+	behind := map[string]float64{}
+	for _, t := range rep.Tables {
+		reason := t.Behind().Reason
+		if reason == result.NotReached || reason == result.Unfinished {
+			behind[t.Table] = 1
+		} else if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Step == result.StepCompact }) {
+			behind[t.Table] = 0
+		}
+	}
+	c.setTables(nameTableBehind, earlier, behind, gone)
 }
 
 // setNeglect sets the metrics of the tables that are not being compacted. Only a compaction that has found the table

@@ -11,13 +11,15 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/mattn/go-runewidth"
 	"github.com/rs/zerolog"
 	"github.com/vbauerster/cupwriter"
+
+	"compactor/internal/store"
+	"compactor/internal/textfmt"
 )
 
 const (
@@ -40,13 +42,12 @@ type Sink struct {
 	opts Options
 	stop func() // stops the refresh goroutine and waits for it
 
-	read, written atomic.Int64 // bytes from and to object stores
-
-	mu     sync.Mutex
-	table  int // how many of the tables were started
-	tables int
-	tasks  []*Task           // unfinished tasks, oldest first
-	screen *cupwriter.Writer // each flush erases the tasks of the previous flush
+	mu      sync.Mutex
+	traffic func() store.Traffic // may be nil
+	table   int                  // how many of the tables were started
+	tables  int
+	tasks   []*Task           // unfinished tasks, oldest first
+	screen  *cupwriter.Writer // each flush erases the tasks of the previous flush
 }
 
 // New starts a Sink. The caller must call Close.
@@ -121,11 +122,12 @@ func (s *Sink) NextTable() {
 	}
 }
 
-// AddTraffic counts bytes from and to object stores. It never blocks, and does nothing on a nil Sink.
-func (s *Sink) AddTraffic(read, written int) {
+// ShowTraffic makes the Sink display the bytes that traffic returns. It does nothing on a nil Sink.
+func (s *Sink) ShowTraffic(traffic func() store.Traffic) {
 	if s != nil {
-		s.read.Add(int64(read))
-		s.written.Add(int64(written))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.traffic = traffic
 	}
 }
 
@@ -135,8 +137,10 @@ func (s *Sink) overall() string {
 	if s.tables > 1 {
 		parts = append(parts, fmt.Sprintf("table %d of %d", s.table, s.tables))
 	}
-	if read, written := s.read.Load(), s.written.Load(); read+written > 0 {
-		parts = append(parts, humanize.IBytes(uint64(read))+" downloaded", humanize.IBytes(uint64(written))+" uploaded")
+	if s.traffic != nil {
+		if t := s.traffic(); t.Requests > 0 {
+			parts = append(parts, textfmt.Bytes(t.Downloaded)+" downloaded", textfmt.Bytes(t.Uploaded)+" uploaded")
+		}
 	}
 	return strings.Join(parts, ", ")
 }
@@ -182,6 +186,7 @@ type Task struct {
 	unit        unit
 	done, total int64
 	since       time.Time // start of the current activity
+	work        workProgress
 }
 
 // Start begins a task of total bytes.
@@ -251,7 +256,7 @@ func (t *Task) speed(now time.Time) (speed float64, left time.Duration) {
 	if elapsed <= 0 || t.done <= 0 {
 		return 0, 0
 	}
-	if t.total > t.done {
+	if t.total > t.done && t.unit == unitFiles { // The time left for one file group would be taken for that of the step.
 		left = time.Duration(float64(elapsed) / float64(t.done) * float64(t.total-t.done)).Round(time.Second)
 	}
 	return float64(t.done) / elapsed.Seconds(), left
@@ -261,6 +266,9 @@ func (t *Task) log(log zerolog.Logger, now time.Time) {
 	e := log.Info().Str("task", t.name)
 	if t.activity != "" {
 		e = e.Str("activity", t.activity)
+	}
+	if work := t.work.describe(now); work != "" {
+		e = e.Str("work", work)
 	}
 
 	speed, left := t.speed(now)
@@ -359,6 +367,9 @@ func (t *Task) status(now time.Time) string {
 	case unitFiles:
 		text = fmt.Sprintf("%s %s/%s files", t.activity, humanize.Comma(t.done), humanize.Comma(t.total))
 	case unitNone:
+		if work := t.work.describe(now); work != "" && t.activity == Working {
+			return work
+		}
 	}
 	if left > 0 {
 		text += " ETA " + left.String()

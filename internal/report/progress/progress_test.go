@@ -12,6 +12,8 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"compactor/internal/store"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -47,7 +49,7 @@ func TestProgress_LogsPeriodically(t *testing.T) {
 	for range 3 {
 		s.NextTable()
 	}
-	s.AddTraffic(3<<20, 20)
+	s.ShowTraffic(func() store.Traffic { return store.Traffic{Requests: 1, Downloaded: 3 << 20, Uploaded: 20} })
 	task := s.Start("rewrite", 100)
 	task.Set(40)
 	waiting := s.StartPhase("sales.orders compact", "waiting for the claim")

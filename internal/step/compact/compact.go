@@ -61,12 +61,21 @@ type Options struct {
 	// here, and only serves to estimate how long a round takes.
 	RequestsPerSecond int
 
+	// OnRound, if not nil, is called before a round rewrites its groups.
+	OnRound func(Progress)
+
 	// DryRun reports the plan, and neither writes nor commits anything.
 	DryRun bool
 	// ManifestsOnly makes a dry run faster: it reads no Parquet footers, and does not check the metadata for errors.
 	// Its plan may then include files that a real run would skip. Without it, a dry run does both. With it, a lost delete
 	// is an error, because only the data files show whether it can be healed.
 	ManifestsOnly bool
+}
+
+// Progress counts the groups of a compaction and the bytes of their inputs. The totals grow with each batch.
+type Progress struct {
+	GroupsDone, Groups int
+	BytesDone, Bytes   int64
 }
 
 // Rewriter merges groups of data files into larger files and verifies them. It does not

@@ -112,6 +112,7 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 		if c.committer.IsOvertime() { // The group that was requeued last is the most likely to succeed.
 			groups = c.plan.Groups[len(c.plan.Groups)-1:]
 		}
+		rr.reportProgress()
 		started := time.Now()
 		results, err := rr.rewrite(ctx, r, groups)
 		if err != nil {
@@ -144,6 +145,21 @@ func (rr *rewriteRounds) Prepare(ctx context.Context, r *commit.Round) (_ commit
 		}
 	}
 	return nil, nil
+}
+
+// reportProgress calls Options.OnRound with the committed groups and those that remain in the plan.
+func (rr *rewriteRounds) reportProgress() {
+	c := rr.compaction
+	if c.opts.OnRound == nil {
+		return
+	}
+	_, committed := c.committer.Result.Committed()
+	p := Progress{GroupsDone: committed, Groups: committed + len(c.plan.Groups), BytesDone: c.committer.Result.Rewritten.BytesIn}
+	p.Bytes = p.BytesDone
+	for _, g := range c.plan.Groups {
+		p.Bytes += g.Bytes
+	}
+	c.opts.OnRound(p)
 }
 
 // rewrite writes and verifies the outputs of groups, in this process or through the workers. Workers may return results

@@ -117,7 +117,7 @@ func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 			continue
 		}
 		deletesRows := s.Summary.Operation == table.OpDelete || s.Summary.Operation == table.OpOverwrite
-		if deletesRows && !history.PreservesRows(s.Summary) && s.Summary.Properties.GetInt("added-equality-deletes", 0) == 0 {
+		if deletesRows && !history.PreservesRows(s.Summary) && !history.DropsPartitions(&s) && s.Summary.Properties.GetInt("added-equality-deletes", 0) == 0 {
 			commits++
 		}
 	}

@@ -42,6 +42,7 @@ type plan struct {
 	// counts those that need rewriting, but are encrypted or have a partition spec that compactor cannot write.
 	total, matching, unwritable int
 	where                       string // the filter that was applied, or ""
+	waiting                     int    // the manifests that a merge would eliminate, if those are fewer than Options.MinSaved
 	// malformed has the defect of each malformed manifest, by path. These are rewritten regardless of size.
 	malformed map[string]string
 }
@@ -54,10 +55,18 @@ func (p plan) inputs() (manifests []iceberg.ManifestFile) {
 	return manifests
 }
 
+// saved returns how many fewer manifests the snapshot is expected to have after the merge.
+func (p plan) saved() (n int) {
+	for _, g := range p.groups {
+		n += len(g.manifests) - g.Expected
+	}
+	return n
+}
+
 // addTo replaces step.Manifests with the counts that the plan predicts. If there are malformed manifests, it also sets
 // step.Detail to the defect of one of them.
 func (p plan) addTo(step *result.Step) {
-	rep := &result.Manifests{Before: p.total, Where: p.where, Matching: p.matching, Unwritable: p.unwritable, Malformed: len(p.malformed)}
+	rep := &result.Manifests{Before: p.total, Where: p.where, Matching: p.matching, Unwritable: p.unwritable, Malformed: len(p.malformed), Waiting: p.waiting}
 	for _, g := range p.groups {
 		rep.Groups = append(rep.Groups, g.ManifestGroup)
 		rep.Rewritten += len(g.Manifests)
@@ -124,6 +133,13 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 	}
 	reader.SortByPartition(small)
 	p.groups = groupManifests(small, malformed, o.TargetSize)
+
+	// Later rounds finish what the first has begun.
+	repairs := slices.ContainsFunc(small, func(m iceberg.ManifestFile) bool { return malformed[m.FilePath()] != "" })
+	if saved := p.saved(); only == nil && !repairs && saved < o.MinSaved {
+		p.groups = nil
+		p.waiting = saved
+	}
 	return p, nil
 }
 

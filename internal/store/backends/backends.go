@@ -66,6 +66,9 @@ func (s *Store) ClearCache() {
 // Server describes the object store that sent the latest response.
 func (s *Store) Server() *transport.Server { return &s.pool.Server }
 
+// Traffic returns the traffic to all object stores since the Store was created.
+func (s *Store) Traffic() store.Traffic { return s.pool.Traffic() }
+
 // Options returns the operator's storage settings.
 func (s *Store) Options() store.Options { return s.opts }
 

@@ -83,6 +83,7 @@ func (c *Client) Do(req *http.Request) (*http.Response, error) {
 // send performs the exchange under a watchdog.
 func (c *Client) send(caller context.Context, req *http.Request, history *retryHistory) (*http.Response, error) {
 	history.attempts++
+	c.pool.meter.requests.Add(1)
 	req, watchdog := c.pool.stalls.watch(caller, req, c.pool.stalls.timeout(req, history))
 	unregister := context.AfterFunc(c.pool.opts.Lifetime, func() { watchdog.cancel(shutdownError{}) }) //nolint:contextcheck // It applies in addition to the request's context.
 	finish := sync.OnceFunc(func() {

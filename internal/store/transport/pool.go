@@ -31,6 +31,7 @@ type Pool struct {
 	limiter  *rate.Limiter
 	inFlight *inFlightLimit
 	stalls   *stallPolicy
+	meter    *meter
 
 	stallWarning, throttleWarning requestWarning
 }
@@ -43,21 +44,19 @@ func NewPool(o store.Options) (*Pool, error) {
 	}
 
 	bandwidth := newBandwidthLimiter(o.BytesPerSecond)
+	counts := new(meter)
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
-		if o.OnTraffic != nil {
-			conn = meteredConn{Conn: conn, onTraffic: o.OnTraffic}
-		}
-		return throttle(conn, bandwidth), nil
+		return throttle(meteredConn{Conn: conn, meter: counts}, bandwidth), nil
 	}
 	transport.DisableCompression = true // The objects are compressed already.
 
 	return &Pool{
-		opts: o, direct: transport,
+		opts: o, direct: transport, meter: counts,
 		limiter: newRequestLimiter(o.RequestsPerSecond), inFlight: newInFlightLimit(o.MaxRequests), stalls: newStallPolicy(o),
 	}, nil
 }
@@ -125,22 +124,4 @@ func RootCAs(caCert string) (*x509.CertPool, error) {
 		return nil, fmt.Errorf("read CA certificates %s: no PEM certificate found", caCert)
 	}
 	return roots, nil
-}
-
-// meteredConn reports the bytes that it transfers.
-type meteredConn struct {
-	net.Conn
-	onTraffic func(read, written int)
-}
-
-func (c meteredConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.onTraffic(n, 0)
-	return n, err //nolint:wrapcheck // A wrapper passes errors through.
-}
-
-func (c meteredConn) Write(p []byte) (int, error) {
-	n, err := c.Conn.Write(p)
-	c.onTraffic(0, n)
-	return n, err //nolint:wrapcheck // A wrapper passes errors through.
 }

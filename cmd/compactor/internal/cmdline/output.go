@@ -105,19 +105,24 @@ func printResult(w io.Writer, format string, doc Document, failure error) error 
 }
 
 func writeDocument(w io.Writer, format string, doc Document) error {
-	w = redact.Writer(w)
 	if format == OutputJSON {
 		return writeJSON(w, doc)
 	}
-	return doc.WriteText(w)
+	return doc.WriteText(redact.Writer(w))
 }
 
+// writeJSON indents v for a terminal. Otherwise it writes one line, so that a file of appended reports is in the JSON Lines
+// format. Both forms have a space after each colon, which scripts search for.
 func writeJSON(w io.Writer, v any) error {
-	raw, err := json.MarshalIndent(v, "", "  ")
+	indent, lineBreaks := "", strings.NewReplacer(",\n", ", ", "\n", "") // A string cannot contain a raw line break.
+	if IsTerminal(w) {
+		indent, lineBreaks = "  ", strings.NewReplacer()
+	}
+	raw, err := json.MarshalIndent(v, "", indent)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
 	}
-	return WriteLines(w, string(raw)+"\n")
+	return WriteLines(w, lineBreaks.Replace(redact.String(string(raw)))+"\n")
 }
 
 // WriteLines writes text, which ends in a line break.

@@ -187,7 +187,6 @@ func (s *Session) CatalogOptions() catalog.Options {
 func (s *Session) storeOptions(o store.Options) store.Options {
 	o.Log = s.Log
 	o.Lifetime = s.lifetime
-	o.OnTraffic = s.Runner.Progress.AddTraffic
 	if a := s.Config.Storage.Azure; a != nil {
 		o.Azure = store.AzureOptions{
 			ConnectionString: a.ConnectionString.Reveal(), AccountName: a.AccountName, AccountKey: a.AccountKey.Reveal(),

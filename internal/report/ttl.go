@@ -1,0 +1,68 @@
+package report
+
+import (
+	"fmt"
+	"time"
+
+	"compactor/internal/result"
+	"compactor/internal/textfmt"
+)
+
+func ttlReason(s result.Step) string {
+	t := s.TTL
+	before := t.Column + " before " + t.Cutoff.Format(time.RFC3339)
+	switch s.Code {
+	case result.NoOldPartitions:
+		return "no partition has only rows with " + before
+	case result.DropPlanned:
+		return fmt.Sprintf("would drop %s with %s", describeDropped(t.Dropped), before)
+	case result.PartitionsDropped:
+		reason := fmt.Sprintf("dropped %s with %s", describeDropped(t.Dropped), before)
+		if s.Limits.Rounds > 0 {
+			reason += fmt.Sprintf("; the rest is left for the next run (claim.max_rounds is %d)", s.Limits.Rounds)
+		}
+		return reason
+	default:
+		return ""
+	}
+}
+
+func describeDropped(d result.Dropped) string {
+	return fmt.Sprintf("%s (%s, %s)", textfmt.Count(d.Partitions, "partition"), textfmt.Count(d.Rows, "row"), textfmt.Bytes(d.Bytes))
+}
+
+// ttlNotes describes the files that stay whatever their age. t may be nil.
+func ttlNotes(t *result.TTL) (notes []string) {
+	add := func(files int, format string) {
+		if files > 0 {
+			notes = append(notes, countClause(format, files, "data file"))
+		}
+	}
+	if t != nil {
+		add(t.Unpartitioned, "ttl keeps %s of a partition spec without the time column; compact --rewrite-all moves files to the current spec")
+		add(t.Unwritable, "ttl keeps %s of a partition spec for which compactor cannot write manifests")
+		add(t.Contradicted, "ttl keeps %s in old partitions, because the column's upper bound is not before the cutoff")
+	}
+	return notes
+}
+
+// writeDropped names the snapshot from which dropped rows can be recovered. It also does after a step has stopped early,
+// whose reason then lacks the counts.
+func writeDropped(line lineFunc, s result.Step) {
+	t := s.TTL
+	if t == nil || t.LastSnapshot == nil {
+		return
+	}
+	if s.Code == result.Interrupted {
+		line("dropped", "%s with %s before %s", describeDropped(t.Dropped), t.Column, t.Cutoff.Format(time.RFC3339))
+	}
+	line("before", "snapshot %d is the last that has these rows", *t.LastSnapshot)
+}
+
+func writeTTL(line lineFunc, s result.Step) {
+	line("files", "%s", textfmt.Count(s.TTL.Files, "data file")+countClause(" and %s", s.DeletesRemoved, "deletion vector"))
+	if len(s.Rounds) > 0 {
+		line("snapshot", "%s -> %s", formatSnapshotID(s.SnapshotBefore), formatSnapshotID(s.SnapshotAfter))
+		writeClaim(line, s)
+	}
+}

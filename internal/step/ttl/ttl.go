@@ -1,0 +1,248 @@
+// Package ttl is the step that drops the partitions of a table that have outlived their time to live. It is the only
+// routine step that removes rows. It decides from manifests alone, and neither reads nor rewrites a data file.
+// docs/adr/0047-ttl-drops-whole-partitions.md has the design.
+package ttl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/iceberg-go/table"
+
+	"compactor/internal/commit"
+	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
+	"compactor/internal/outcome"
+	"compactor/internal/result"
+	"compactor/internal/tablename"
+	"compactor/internal/textfmt"
+)
+
+// Options configures Run.
+type Options struct {
+	Column    string        // the date or timestamp column by which the table is partitioned
+	OlderThan time.Duration // the age from which rows are removed
+	// Now returns the current time. It is called once, after the first request to the object store.
+	Now func() time.Time
+
+	// KeepsLastRows makes the step fail instead of leaving the table without rows.
+	KeepsLastRows bool
+	// Memory is the memory budget in bytes, a quarter of which holds the entries that one commit removes. 0 means 1 GiB.
+	Memory int64
+	// RoundFiles is the most data files that one commit removes. With 0, it depends on commit.Config.MaxHold.
+	RoundFiles int
+	// DryRun reports the plan, and neither writes nor commits anything.
+	DryRun bool
+	// Progress, if set, receives the numbers of files that were removed and that are to be removed.
+	Progress func(done, total int)
+}
+
+const (
+	// assumedFilesPerSecond is how fast a commit is assumed to remove files. A slower commit yields the claim.
+	assumedFilesPerSecond = 10_000
+	// minRoundFiles keeps a very short commit.Config.MaxHold from causing a commit for every few files.
+	minRoundFiles = 1_000
+)
+
+// Run removes the old partitions of main, oldest first. It acquires the claim only to commit. cfg.MoveBranches names the
+// branches that move along if they point at the head of main.
+func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	limit := roundLimit{files: math.MaxInt, memory: cmp.Or(o.Memory, 1<<30) / 4}
+	if cfg.MaxHold > 0 {
+		limit.files = max(minRoundFiles, int(assumedFilesPerSecond*cfg.MaxHold.Seconds()))
+	}
+	limit.files = cmp.Or(o.RoundFiles, limit.files)
+
+	s := &step{committer: commit.Begin(cfg, result.StepTTL, tbl), opts: o, limit: limit}
+	s.committer.Result.TTL = &result.TTL{Column: o.Column}
+	return s.committer.End(ctx, s.run(ctx, tbl))
+}
+
+// step is the commit.Work of Run, and the commit.Prepared of its current round.
+type step struct {
+	committer *commit.Committer
+	opts      Options
+	limit     roundLimit
+
+	now     time.Time // the same for all rounds, so that the step ends
+	plan    *plan     // the latest
+	removed tally
+	// isStale is true once a commit has applied the plan, and isDone if that has left no old file.
+	isStale, isDone bool
+
+	round     *commit.Round
+	manifests *manifest.Replacement
+}
+
+func (s *step) run(ctx context.Context, tbl *table.Table) error {
+	c := s.committer
+	if err := s.replan(ctx, tbl); err != nil {
+		return err
+	}
+	if s.isDone {
+		return c.Conclude(outcome.NothingToDo, result.NoOldPartitions)
+	}
+
+	if err := c.CheckWritable(ctx, tbl); err != nil {
+		return err
+	}
+	if err := c.CheckMetadata(ctx, tbl, "", nil); err != nil {
+		return err
+	}
+	branches, err := s.admit(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	if s.opts.DryRun {
+		c.Result.AddMovedBranches(branches)
+		c.Result.TTL.Dropped = s.plan.old.result()
+		c.Result.TTL.LastSnapshot = history.Head(tbl)
+		return c.Conclude(outcome.Planned, result.DropPlanned)
+	}
+
+	if err := c.Run(ctx, commit.ClaimCommit, s); err != nil {
+		return err
+	}
+	if !s.isDone {
+		c.Result.Limits.Rounds = c.Config().MaxRounds
+	}
+	if s.removed.files == 0 { // Another writer was faster.
+		return c.Conclude(outcome.NothingToDo, result.NoOldPartitions)
+	}
+	return c.Conclude(outcome.Done, result.PartitionsDropped)
+}
+
+// replan makes s.plan the plan of tbl, and reports what that plan leaves in the table.
+func (s *step) replan(ctx context.Context, tbl *table.Table) error {
+	p, err := s.planOf(ctx, tbl)
+	if err != nil {
+		return err
+	}
+	s.plan = p
+	s.isStale = false
+	s.isDone = p.old.files == 0
+
+	rep := s.committer.Result.TTL
+	rep.Cutoff = p.rule.cutoff
+	rep.Unpartitioned = p.unpartitioned
+	rep.Unwritable = p.unwritable
+	rep.Contradicted = p.contradicted
+	if !s.opts.DryRun {
+		rep.FilesLeft = p.old.files
+	}
+	return nil
+}
+
+// planOf plans the current snapshot of tbl, unless s.plan is a plan of the same snapshot and column.
+func (s *step) planOf(ctx context.Context, tbl *table.Table) (*plan, error) {
+	head := tbl.CurrentSnapshot()
+	if head == nil {
+		r, err := s.ruleOf(tbl)
+		return &plan{rule: r}, err
+	}
+	reader, manifests, err := manifest.OpenSnapshot(ctx, tbl, head)
+	if err != nil {
+		return nil, err
+	}
+	r, err := s.ruleOf(tbl)
+	if err != nil {
+		return nil, err
+	}
+	if p := s.plan; p != nil && p.snapshotID == head.SnapshotID && p.rule.column.Equals(r.column) {
+		return p, nil
+	}
+	return newPlan(ctx, tbl, reader, manifests, r, s.limit)
+}
+
+func (s *step) ruleOf(tbl *table.Table) (rule, error) {
+	if s.now.IsZero() {
+		s.now = s.opts.Now()
+	}
+	return newRule(tbl.Metadata(), s.opts.Column, s.now.Add(-s.opts.OlderThan))
+}
+
+// admit returns an error unless s.plan may be committed to tbl. It returns the other branches that the commit moves.
+func (s *step) admit(ctx context.Context, tbl *table.Table) (branches []string, _ error) {
+	if s.opts.KeepsLastRows {
+		switch isLast, err := s.plan.removesLastRows(ctx); {
+		case err != nil:
+			return nil, err
+		case isLast:
+			return nil, fmt.Errorf("all %s are from before %s, and a run never empties a table; check ttl.column and ttl.older_than, "+
+				"or remove the rows with %s", textfmt.Count(s.plan.old.rows, "row"), s.plan.rule.cutoff.Format(time.RFC3339), s.committer.Command(result.StepTTL))
+		}
+	}
+
+	// A published branch that stays behind can never be published again, and a backup that moves loses the rows. Only
+	// the operator knows which kind a branch is.
+	mayMove := s.committer.Config().MoveBranches
+	for _, name := range manifest.Followers(tbl) {
+		if !slices.Contains(mayMove, name) {
+			return nil, fmt.Errorf("branch %s moves with main, and would lose the old rows too; if your jobs publish it, add it to ttl.move_branches; "+
+				"if it is a backup, replace it with a tag: %w", tablename.Escape(name), outcome.ErrSkipped)
+		}
+	}
+	return slices.DeleteFunc(history.LevelBranches(tbl.Metadata()), func(name string) bool { return !slices.Contains(mayMove, name) }), nil
+}
+
+// Pending reports whether the latest plan has left old files.
+func (s *step) Pending(context.Context) (bool, error) { return !s.isDone, nil }
+
+// Prepare plans the round without the claim. Rebase repeats that only if the table has changed.
+func (s *step) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared, err error) {
+	if s.isStale {
+		if r.Table, err = s.committer.Reload(ctx); err != nil {
+			return nil, err
+		}
+		if err := s.Rebase(ctx, r.Table); err != nil {
+			return nil, err
+		}
+	}
+	if s.opts.Progress != nil {
+		s.opts.Progress(s.removed.files, s.removed.files+s.plan.old.files)
+	}
+	s.round = r
+	s.manifests = new(manifest.Replacement)
+	return s, nil
+}
+
+// Rebase plans again, because other writers may have added, replaced or removed old files.
+func (s *step) Rebase(ctx context.Context, tbl *table.Table) error {
+	if err := s.replan(ctx, tbl); err != nil || !s.isDone {
+		return err
+	}
+	return commit.ErrNothingToCommit
+}
+
+func (s *step) Stage(ctx context.Context, tbl *table.Table) (_ table.TableCommit, _ commit.Change, err error) {
+	changes := s.plan.changes()
+	if changes.MoveBranches, err = s.admit(ctx, tbl); err != nil {
+		return table.TableCommit{}, nil, err
+	}
+	staged, err := s.manifests.Stage(ctx, tbl, s.round.Files.InBackground(ctx), changes, s.round.Summary(tbl))
+	return staged, s.round.NewSnapshot(), err
+}
+
+func (s *step) Committed(snapshotID int64) {
+	s.round.Result.SnapshotID = &snapshotID
+	for _, f := range s.plan.next {
+		s.removed.add(f)
+	}
+
+	rep := s.committer.Result.TTL
+	rep.Dropped = s.removed.result()
+	rep.FilesLeft = s.plan.old.files - len(s.plan.next)
+	rep.LastSnapshot = cmp.Or(rep.LastSnapshot, new(s.plan.snapshotID))
+	s.committer.Result.DeletesRemoved += len(s.plan.vectors)
+	s.isStale = true
+	s.isDone = rep.FilesLeft == 0
+}
+
+// Unused returns the files of earlier attempts that the committed snapshot has not reused.
+func (s *step) Unused(superseded []string) []string {
+	return slices.DeleteFunc(superseded, s.manifests.References)
+}
