@@ -101,7 +101,7 @@ linters:
           allow: [
             compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/engine,
             compactor/internal/gc, compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
-            compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
+            compactor/internal/parquet/rowsort, compactor/internal/planner, compactor/internal/result, compactor/internal/scalar,
             compactor/internal/step/expire, compactor/internal/step/statistics/stats, compactor/internal/survivor,
             compactor/internal/store, compactor/internal/tablename,
             compactor/internal/textfmt, compactor/internal/trash]
@@ -263,7 +263,7 @@ linters:
           allow: [compactor/internal/limits, compactor/internal/parallel, compactor/internal/scalar]
           deny: *module
         base:
-          files: ["**/internal/{avrofile,backoff,demo,limits,outcome,parallel,redact,report/progress,scalar,spark,tablename,textfile,textfmt,version}/**", "!$test"]
+          files: ["**/internal/{avrofile,backoff,demo,limits,outcome,parallel,redact,scalar,spark,tablename,textfile,textfmt,version}/**", "!$test"]
           list-mode: lax
           allow: [compactor/internal/spark, compactor/internal/limits]
           deny: *module

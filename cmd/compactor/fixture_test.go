@@ -182,6 +182,7 @@ func (e execution) steps(t *testing.T) []stepDoc {
 
 // stepDoc holds the fields of a step's JSON report that tests check.
 type stepDoc struct {
+	TTL            *result.TTL    `json:"ttl"`
 	Repair         *result.Repair `json:"repair"`
 	Step           string         `json:"step"`
 	Status         string         `json:"status"`

@@ -260,7 +260,6 @@ func TestHistory_ListsOurCommits(t *testing.T) {
 	want := fmt.Sprintf(`(?s)compact +\d+ +expired +6 → 1 .*manifests +%d +%d .*Total: 2 commits, 5 fewer files`, second.SnapshotID, *second.ParentID)
 	require.Regexp(t, want, l.requireExit(0, "history watched.events"))
 	l.requireExit(2, "history watched.events --branch missing")
-	l.requireExit(2, "history watched.*")
 }
 
 func TestHistory_ListsRemovals(t *testing.T) {
@@ -288,11 +287,11 @@ func TestExpire_NamesWhatKeepsOldSnapshots(t *testing.T) {
 	t.Parallel()
 	l := newLocalTable(t)
 	const expire = "expire watched.events --older-than 0s"
-	require.Contains(t, l.requireExit(0, expire), "the current snapshot always stays")
+	require.Contains(t, l.requireExit(0, expire), "nothing to expire (retention 0s)\n")
 
 	tabletest.AppendFiles(t, l.tbl, 3, 1)
-	require.Contains(t, l.requireExit(0, "expire watched.events --retain-last 10"), "no snapshot is old enough")
-	require.Contains(t, l.requireExit(0, expire+" --retain-last 10"), "no snapshot can expire; expire.retain_last keeps 3 old snapshots; the snapshot retention")
+	require.Contains(t, l.requireExit(0, "expire watched.events --retain-last 10"), "nothing to expire (retention 5d)\n")
+	require.Contains(t, l.requireExit(0, expire+" --retain-last 10"), "nothing to expire (retention 0s); expire.retain_last keeps 3 old snapshots")
 
 	require.NoError(t, l.tbl.Refresh(t.Context()))
 	tabletest.AppendToBranch(t, l.tbl, "audit", tabletest.SequentialRows(100, 1))

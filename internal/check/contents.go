@@ -18,6 +18,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/semaphore"
 
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/parallel"
@@ -101,7 +102,7 @@ func (r *contentReader) entryHash(df iceberg.DataFile) uint64 {
 	if offset, size := df.ContentOffset(), df.ContentSizeInBytes(); offset != nil && size != nil {
 		blob = [2]int64{*offset, *size}
 	}
-	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, TargetOf(df), df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
+	return maphash.String(r.seed, fmt.Sprintln(df.FilePath(), blob, deletefile.Target(df), df.Count(), df.SpecID(), df.Partition(), df.SplitOffsets(), manifest.HashStatistics(df)))
 }
 
 func (r *contentReader) isVerified(entry uint64) bool {

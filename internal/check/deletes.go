@@ -9,7 +9,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"compactor/internal/iceberg/deletefile"
-	"compactor/internal/scalar"
 )
 
 // placement holds what decides whether position deletes reach their data file.
@@ -24,20 +23,6 @@ type reference struct {
 
 	target   uint64 // hash of the data file's identity
 	position int    // of the deletes among the live entries of their manifest
-}
-
-// TargetOf returns the only data file of position deletes according to their entry, or "".
-func TargetOf(df iceberg.DataFile) string {
-	if df.ContentType() != iceberg.EntryContentPosDeletes {
-		return ""
-	}
-	if path := df.ReferencedDataFile(); path != nil {
-		return *path
-	}
-	if lower, upper := scalar.BoundsOf(df, deletefile.FilePathFieldID); string(lower) == string(upper) {
-		return string(lower)
-	}
-	return ""
 }
 
 func newReference(at placement, deletes liveEntry, target string) reference {
@@ -62,7 +47,7 @@ func readReferences(ctx context.Context, src *source, e liveEntry) (_ []Finding,
 		return nil, nil
 	}
 	for _, path := range paths {
-		switch recorded := TargetOf(e.file); {
+		switch recorded := deletefile.Target(e.file); {
 		case recorded == "":
 			references = append(references, newReference(newPlacement(src.info.partitionOf(e.file), e.Sequence), e, path))
 		case recorded != path && e.file.ReferencedDataFile() != nil:
@@ -144,7 +129,7 @@ func comparePlacement(ctx context.Context, src *source, deletes, data liveEntry,
 	spec, supported := src.info.specs[deletes.file.SpecID()]
 	_, dataSupported := src.info.specs[data.file.SpecID()]
 	subject := src.info.entrySubject(deletes)
-	hasOneTarget := TargetOf(deletes.file) != ""
+	hasOneTarget := deletefile.Target(deletes.file) != ""
 
 	if deletes.Sequence < data.Sequence {
 		f := subject.problem(MisplacedDelete, "its sequence number %d is lower than %d, that of its data file %s, so ", deletes.Sequence, data.Sequence, data.File)

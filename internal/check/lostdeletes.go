@@ -243,8 +243,8 @@ func (s *lostDeleteSearch) readEntries(ctx context.Context) error {
 		added := cmp.Or(s.writes[d.Sequence], s.rebases[d.Sequence])
 		isOriginal := added != nil && added.SnapshotID == d.snapshotID // A merged delete file keeps its sequence number.
 		if isOriginal && d.file.ContentType() == iceberg.EntryContentPosDeletes && (s.opts.Selects == nil || s.opts.Selects(d.File)) {
-			d.targets = []string{cmp.Or(TargetOf(d.file), deletefile.PresumedTarget(d.file))}
-			d.isPresumed = d.targets[0] != TargetOf(d.file)
+			d.targets = []string{deletefile.LikelyTarget(d.file)}
+			d.isPresumed = d.targets[0] != deletefile.Target(d.file)
 			d.file = manifest.WithoutStatistics(d.file, d.file.Partition())
 			found[i] = append(found[i], d)
 		}

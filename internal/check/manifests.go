@@ -11,6 +11,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/zeebo/xxh3"
 
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
 )
@@ -115,7 +116,7 @@ func scanManifest(ctx context.Context, src *source, m *manifestResult) (findings
 		}
 		if err := validateEntry(src.info, m, live); err != nil {
 			findings = append(findings, src.info.entrySubject(live).problem(InvalidEntry, "its entry %v, so queries fail or return wrong results", err))
-		} else if target := TargetOf(df); target != "" {
+		} else if target := deletefile.Target(df); target != "" {
 			m.references = append(m.references, newReference(at, live, target))
 		} else if hasSuspectOffsets(df) {
 			m.suspects[file.path] = true

@@ -45,8 +45,8 @@ func checkPuffinFooter(footer puffinFooter, subject Finding, df iceberg.DataFile
 	target := blob.Properties["referenced-data-file"]
 	count, hasCount := blob.Properties["cardinality"]
 	switch {
-	case target != "" && target != TargetOf(df):
-		return []Finding{subject.problem(InvalidEntry, "its entry applies it to %s, but it was written for %s, so queries can return wrong rows", TargetOf(df), target)}
+	case target != "" && target != deletefile.Target(df):
+		return []Finding{subject.problem(InvalidEntry, "its entry applies it to %s, but it was written for %s, so queries can return wrong rows", deletefile.Target(df), target)}
 	case target == "", blob.Length != *df.ContentSizeInBytes(), hasCount && count != strconv.FormatInt(cardinality, 10):
 		return []Finding{subject.problem(Unrewritable, "compaction skips it because of its invalid Puffin footer").asWarning()}
 	default:

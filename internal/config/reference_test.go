@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"text/template"
@@ -31,7 +32,7 @@ func writeReference(w io.Writer) error {
 		"Storage": keyTable(keysWithPrefix(allKeys(), "storage.override"), true),
 		"Claim":   keyTable(keysWithPrefix(allKeys(), "claim."), true),
 		"Policy":  keyTable(policyKeys(), false),
-		"TTL":     keyTable(ttlKeys(), false),
+		"TTL":     withoutLastColumn(keyTable(ttlKeys(), false)),
 		"Spark":   keyTable(keysWithPrefix(allKeys(), "spark."), true),
 		"Metrics": keyTable(keysWithPrefix(allKeys(), "metrics."), true),
 	}
@@ -39,6 +40,10 @@ func writeReference(w io.Writer) error {
 		return fmt.Errorf("write the reference: %w", err)
 	}
 	return nil
+}
+
+func withoutLastColumn(markdownTable string) string {
+	return regexp.MustCompile(`(?m)[^|\n]*\|$`).ReplaceAllString(markdownTable, "")
 }
 
 // keysWithPrefix returns the keys whose names begin with prefix.

@@ -1,12 +1,10 @@
 package inspect
 
 import (
-	"cmp"
 	"sync"
 
 	"github.com/apache/iceberg-go"
 
-	"compactor/internal/check"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
@@ -47,7 +45,7 @@ func (l *liveData) add(keys *partition.Keys, e iceberg.ManifestEntry) {
 // isDangling needs the bounds of the delete file. It is false for a file whose contents alone would show that.
 func (l *liveData) isDangling(keys *partition.Keys, e iceberg.ManifestEntry) bool {
 	df := e.DataFile()
-	if target := cmp.Or(check.TargetOf(df), deletefile.PresumedTarget(df)); target != "" {
+	if target := deletefile.LikelyTarget(df); target != "" {
 		_, isLive := l.paths[manifest.HashPath(target)]
 		return !isLive
 	}

@@ -79,5 +79,9 @@ func TestTable_CountsFilesOfOlderSpecs(t *testing.T) {
 	h := inspect(e.AppendSeries(2, 1))
 	require.EqualValues(t, 2, h.Data.OlderSpecFiles)
 	require.Len(t, h.Notes, 1)
-	require.Contains(t, h.Notes[0], "2 data files; compact --rewrite-all")
+	require.Contains(t, h.Notes[0], "2 data files; only compact --rewrite-all")
+
+	// A run moves the files of a finer spec.
+	coarser := e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("bucket").Commit()) })
+	require.Equal(t, []string{"an older partition spec applies to 1 data file; compaction moves the files that it rewrites to the current spec"}, inspect(coarser).Notes)
 }

@@ -19,13 +19,13 @@ func expireReason(s result.Step) string {
 	expired := textfmt.Count(len(e.Snapshots), "snapshot") + " expired"
 
 	switch s.Code {
-	case result.NothingOldEnough, result.NothingCanExpire:
+	case result.NothingToExpire:
 		reason := "nothing to expire"
 		if e.Retention != "" {
 			reason += " (retention " + e.Retention + ")"
 		}
 		// The other snapshots that stay follow from the retention, or are named by expireNotes.
-		return reason + countClause("; expire.retain_last keeps %s", e.Kept.ByCount, "old snapshot")
+		return reason + countClause("; expire.retain_last keeps %s", e.KeptByCount, "old snapshot")
 	case result.WaitingForBatch:
 		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; to expire them now, run compactor expire"
 	case result.ExpirationPlanned:

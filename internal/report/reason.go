@@ -37,7 +37,7 @@ func Explain(s *result.Step, checkCommand string, err error) error {
 		s.Notes = append(s.Notes, advice)
 	}
 	reason := reasonOf(*s, err)
-	if isIdle := s.Code == result.NothingOldEnough || s.Code == result.NothingCanExpire; err == nil && s.Expire != nil && s.Expire.Retention != "" && !isIdle {
+	if err == nil && s.Expire != nil && s.Expire.Retention != "" && s.Code != result.NothingToExpire {
 		reason += "; the snapshot retention is " + s.Expire.Retention
 	}
 	s.Reason = reason + expireNotes(s.Expire)

@@ -15,6 +15,7 @@ import (
 func TestExplain_EveryCodeHasASentence(t *testing.T) {
 	steps := []result.Step{
 		{Plan: &result.Plan{}, Skipped: []planner.Skip{{Subject: "file", Reason: "corrupt"}}},
+		{TTL: &result.TTL{}},
 		{Manifests: &result.Manifests{}},
 		{Statistics: &result.Statistics{}},
 		{Expire: &result.Expire{}},

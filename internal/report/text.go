@@ -228,7 +228,7 @@ func stepSummary(s result.Step) string {
 func impliesNoWork(s result.Step) bool {
 	switch s.Code {
 	case result.TableDisabled, result.TableReadOnly, result.StepDisabled, result.TableUnchanged, result.NothingToCompact, result.NoTasks, result.NoResults,
-		result.NoOldPartitions, result.NoCountableColumns, result.NothingOldEnough, result.NothingCanExpire, result.MetadataKept,
+		result.NoOldPartitions, result.NoCountableColumns, result.NothingToExpire, result.MetadataKept,
 		result.SearchNotDue, result.NoOrphans, result.RepairFinished, result.TrashListed:
 		return true
 	default:

@@ -61,7 +61,7 @@ Total: 1,200 files compacted; took 0s
 
 func TestReport_EndsWithTheClaim(t *testing.T) {
 	const second = result.Seconds(time.Second)
-	step := result.Step{Step: result.StepManifests, Status: outcome.Done, ClaimWait: second, ClaimHold: 2 * second, Rounds: []result.Round{{Committed: true}, {}}}
+	step := result.Step{Step: result.StepStatistics, Status: outcome.Done, ClaimWait: second, ClaimHold: 2 * second, Rounds: []result.Round{{Committed: true}, {}}}
 	tables := []result.Table{{Table: "db.a", Steps: []result.Step{step}}, {Table: "db.b", Steps: []result.Step{step}}}
 	for mode, want := range map[string]string{
 		"bakery": "Total: 2 commits made; took 0s\nClaim: bakery mode, 2 commits, waited 2s, held 4s\n",
@@ -169,7 +169,7 @@ func TestWrite_ListsOnlyEventfulTables(t *testing.T) {
 		table.Table = name
 		text := render(slices.Repeat([]result.Table{table}, 1000)...)
 		assert.Contains(t, text, "1,000 tables: ", name)
-		assert.LessOrEqual(t, strings.Count(text, "\n"), 5, name)
+		assert.LessOrEqual(t, strings.Count(text, "\n"), 6, name)
 		assert.Contains(t, render(table), name)
 	}
 
@@ -195,13 +195,15 @@ func TestFormatChecks_ListsOnlyFindings(t *testing.T) {
 	warned := CheckedTable{Report: check.Report{Table: "db.b", Status: check.Intact, Findings: []check.Finding{{Severity: check.Warning}}}}
 	tables := []CheckedTable{healthy, warned}
 
-	assert.Equal(t, warned.Report.Text(false)+"\nNot checked: db.a: contents\n", FormatChecks(tables, TextOptions{}))
+	assert.Equal(t, warned.Report.Text(false)+"\nNot checked: contents\n", FormatChecks(tables, TextOptions{}))
+	other := CheckedTable{Report: check.Report{Table: "db.c", Status: check.Intact, NotChecked: []string{"contents", "older snapshots"}}}
+	assert.Equal(t, "Not checked: contents; older snapshots in db.c\n", FormatChecks([]CheckedTable{healthy, other}, TextOptions{}))
 	assert.Contains(t, FormatChecks(tables, TextOptions{Verbose: true}), "db.a: intact")
 	assert.Contains(t, FormatChecks(tables[:1], TextOptions{}), "db.a: intact")
 }
 
 func TestTotal_PromisesNoFileCountForAMove(t *testing.T) {
-	for repartitions, want := range map[bool]string{false: "write 1 file (", true: "write an unknown number of files ("} {
+	for repartitions, want := range map[bool]string{false: "into 1 file (", true: "into an unknown number of files ("} {
 		plan := &result.Plan{Total: result.GroupTotals{Files: 60, Outputs: 1, Repartitions: repartitions}}
 		step := result.Step{Step: result.StepCompact, Status: outcome.Planned, Plan: plan}
 		require.Contains(t, total(result.Run{DryRun: true, Tables: []result.Table{{Steps: []result.Step{step}}}}), want)

@@ -59,8 +59,7 @@ const (
 	ExpiredWhileCommitting
 	StatisticsSetConcurrently
 
-	NothingOldEnough
-	NothingCanExpire
+	NothingToExpire
 	WaitingForBatch
 	ExpirationPlanned
 	DeleteLimitReached

@@ -33,21 +33,14 @@ type Expire struct {
 	// cover them on main. It includes those that a dry run would expire. It is nil if the step did not find out.
 	OldLeft *int `json:"old_snapshots_left,omitempty"`
 
-	Kept OldSnapshots `json:"-"`
+	// KeptByCount counts the old snapshots that stay only because they are among the newest of main.
+	KeptByCount int `json:"-"`
 	// Retention is the maximum age of snapshots on main, such as "5d". It is empty if snapshots were selected by ID.
 	Retention string `json:"-"`
 	// MetadataErr is the catalog's response if it cannot remove schemas and specs.
 	MetadataErr error `json:"-"`
 	// UnlistedErr names the write paths whose expired files stay until the operator lists them.
 	UnlistedErr error `json:"-"`
-}
-
-// OldSnapshots counts the snapshots that are retained although they are old enough to expire, except those of a
-// RetainingRef. A snapshot counts for the first field that applies.
-type OldSnapshots struct {
-	Current      int // the head of main
-	RecentlyHead int // needed because a branch pointed at them, or at an ancestor, within the retention period
-	ByCount      int // among the newest of main
 }
 
 // RetainingRef is a tag or a branch that keeps snapshots which would otherwise expire. Main counts only if its own

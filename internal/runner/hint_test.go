@@ -235,7 +235,7 @@ func TestRun_KeepsSmallFilesInTheirOwnManifest(t *testing.T) {
 	h.commit(append(imaginary(1), small, h.write(1000, 1))...)
 	h.appendSmallFiles(10)
 	h.run()
-	require.Equal(t, []int{2, 600}, entries(), "after a compaction")
+	require.Equal(t, []int{1, 1, 600}, entries(), "after a compaction")
 
 	h.commit(imaginary(2)...)
 	require.Equal(t, outcome.Done, h.run()[result.StepManifests].Status)

@@ -162,7 +162,7 @@ func TestWait_FewManifestsAreQuiet(t *testing.T) {
 		h.startAudit()
 	}
 
-	for _, manifests := range []int{3, 99} {
+	for _, manifests := range []int{11, 99} {
 		publishUpTo(manifests)
 		require.NoError(t, h.runAll(maintenance.RunOptions{}), "%d manifests", manifests)
 	}
@@ -308,7 +308,7 @@ func TestInspect_ShowsPostponedWork(t *testing.T) {
 		require.NoError(t, err)
 		var page bytes.Buffer
 		require.NoError(t, rep.WriteHTML(&page))
-		overview, _, _ := bytes.Cut(page.Bytes(), []byte("</section>"))
+		overview, _, _ := bytes.Cut(page.Bytes(), []byte(`class="card table"`))
 
 		require.Len(t, rep.Tables, 2)
 		postponed := append(rep.Tables[0].Postponed, rep.Tables[1].Postponed...)

@@ -1,5 +1,5 @@
 // Package maintenance maintains Apache Iceberg tables. It compacts data files, rewrites manifests,
-// expires snapshots, removes orphan files, computes statistics and repairs tables. Each of these
+// expires snapshots, removes orphan files, drops old partitions, computes statistics and repairs tables. Each of these
 // operations is called a step. The compactor command calls this package, so both have the same defaults
 // and the same safeguards.
 //

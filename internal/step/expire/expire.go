@@ -144,10 +144,8 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 		err = e.execute(ctx, base, plan)
 	case details.Waiting > 0:
 		err = committer.Conclude(outcome.NothingToDo, result.WaitingForBatch)
-	case plan.skipReason != "" || len(plan.streams) > 0 || len(plan.keepers) > 0 || plan.kept != result.OldSnapshots{}:
-		err = committer.Conclude(outcome.NothingToDo, result.NothingCanExpire)
 	default:
-		err = committer.Conclude(outcome.NothingToDo, result.NothingOldEnough)
+		err = committer.Conclude(outcome.NothingToDo, result.NothingToExpire)
 	}
 
 	// Remove finished and abandoned work from the record, also after an error.
@@ -378,7 +376,7 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	}
 	e.opts.retainsBookmarks = true
 	if plan.empty() && len(e.rep.Carried) > 0 && !e.cleanup.IsPending() {
-		return committer.Conclude(outcome.Done, result.NothingCanExpire)
+		return committer.Conclude(outcome.Done, result.NothingToExpire)
 	}
 	if plan.empty() {
 		return e.sweep(ctx)

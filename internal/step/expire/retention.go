@@ -31,12 +31,12 @@ type expirationPlan struct {
 	// specs are the IDs of the unused partition specs to remove.
 	specs []int
 	// carriers are the empty snapshots that must be committed first, so that no bookmark expires.
-	carriers   []streams.Carrier
-	streams    []result.RetainedStream // the streaming writers for which old snapshots stay
-	kept       result.OldSnapshots     // the other old snapshots that stay, counted by reason
-	keepers    []result.RetainingRef   // the refs for which old snapshots stay
-	overdue    *int                    // see result.Expire.OldLeft; it includes the snapshots that expire
-	skipReason string                  // why nothing may expire at all, or ""
+	carriers    []streams.Carrier
+	streams     []result.RetainedStream // the streaming writers for which old snapshots stay
+	keptByCount int                     // the old snapshots that stay only because they are among the newest of main
+	keepers     []result.RetainingRef   // the refs for which old snapshots stay
+	overdue     *int                    // see result.Expire.OldLeft; it includes the snapshots that expire
+	skipReason  string                  // why nothing may expire at all, or ""
 }
 
 func (p expirationPlan) empty() bool {
@@ -52,7 +52,7 @@ func (p expirationPlan) addTo(rep *result.Expire, tbl *table.Table) {
 	p.listRemovals(rep)
 	rep.Retained = len(tbl.Metadata().Snapshots()) - len(p.snapshots)
 	rep.Streams = p.streams
-	rep.Kept = p.kept
+	rep.KeptByCount = p.keptByCount
 	rep.Keepers = p.keepers
 	rep.OldLeft = p.overdue
 	rep.Skipped = p.skipReason
@@ -193,7 +193,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 	recentPath := pathFromMain(meta, r.formerHeads)
 	maps.Copy(r.keep, recentPath)
 
-	// Expire whatever no rule retains. For the report, count each old snapshot that stays under one reason.
+	// Expire whatever no rule retains. For the report, count the old snapshots that only their number keeps.
 	for _, s := range meta.Snapshots() {
 		id := s.SnapshotID
 		isRecent := ageMillis(s, now) <= o.OlderThan.Milliseconds()
@@ -203,13 +203,9 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		switch {
 		case !r.keep[id] && !recentlyStaged:
 			plan.snapshots = append(plan.snapshots, s)
-		case isRecent || keptByRefs[id]:
-		case id == refs[table.MainBranch].SnapshotID:
-			plan.kept.Current++
-		case r.formerHeads[id] || recentPath[id]:
-			plan.kept.RecentlyHead++
-		default:
-			plan.kept.ByCount++
+		case isRecent || keptByRefs[id] || id == refs[table.MainBranch].SnapshotID:
+		case !r.formerHeads[id] && !recentPath[id]:
+			plan.keptByCount++
 		}
 	}
 	sortByAge(plan.snapshots)

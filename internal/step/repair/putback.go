@@ -13,7 +13,7 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/check"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
@@ -363,7 +363,7 @@ func (c *compaction) checkDeleteRewrite(ctx context.Context) error {
 // mayApply reports whether df is a delete file that may apply to one of the rewrite's input or output files. It goes by
 // the data file that df references or by df's partition, and ignores sequence numbers.
 func (c *compaction) mayApply(df iceberg.DataFile) bool {
-	switch target := (fileID{path: check.TargetOf(df)}); {
+	switch target := (fileID{path: deletefile.Target(df)}); {
 	case df.ContentType() == iceberg.EntryContentData:
 		return false
 	case target.path != "":

@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/check"
+	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 )
 
@@ -143,7 +144,7 @@ func (p *planner) scanManifest(ctx context.Context, reader manifest.Reader, m ic
 		if df.ContentType() == iceberg.EntryContentEqDeletes {
 			scan.equality = append(scan.equality, e.SequenceNum())
 		}
-		target := check.TargetOf(df)
+		target := deletefile.Target(df)
 		mayDeleteFromDuplicate := p.hasDuplicates && target == "" && df.ContentType() == iceberg.EntryContentPosDeletes
 		if p.suspects[idOf(df)] || p.suspects[fileID{path: target}] || mayDeleteFromDuplicate {
 			scan.entries = append(scan.entries, entry{

@@ -11,7 +11,6 @@ import (
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/check"
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/partition"
@@ -119,7 +118,7 @@ func (p *plan) countDeletes(ctx context.Context, manifests []iceberg.ManifestFil
 	var mu sync.Mutex
 	err := p.reader.PathsOnly().All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
 		df := e.DataFile()
-		if target := cmp.Or(check.TargetOf(df), deletefile.PresumedTarget(df)); target != "" {
+		if target := deletefile.LikelyTarget(df); target != "" {
 			mu.Lock()
 			defer mu.Unlock()
 			p.deleted[manifest.HashPath(target)] += df.Count()
@@ -202,7 +201,7 @@ func (p *plan) findVectors(ctx context.Context, manifests []iceberg.ManifestFile
 
 	var mu sync.Mutex
 	return p.reader.All(ctx, manifests, func(_ int, e iceberg.ManifestEntry) {
-		if df := e.DataFile(); table.IsDeletionVector(manifest.Canonical(df)) && isRemoved[check.TargetOf(df)] {
+		if df := e.DataFile(); table.IsDeletionVector(manifest.Canonical(df)) && isRemoved[deletefile.Target(df)] {
 			mu.Lock()
 			defer mu.Unlock()
 			p.vectors = append(p.vectors, manifest.WithoutStatistics(df, df.Partition()))

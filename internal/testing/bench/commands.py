@@ -7,6 +7,7 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -108,6 +109,16 @@ def manifests(run: Run) -> None:
     run.maintain("manifests")
     expect("fewer manifests", len(run.source.manifests()) < before, True)
     expect("data files", run.source.count_files(), run.count)
+
+
+def ttl(run: Run) -> None:
+    """Drops the older half of the partitions."""
+    dropped_days = run.count // 200
+    hours = int(time.time() / 3600) - 24 * dropped_days - 12 - 1  # A date is old 12 hours after its end.
+    config = run.source.directory / "ttl.yaml"
+    config.write_text(f"tables: [{{match: db.t, ttl: {{column: part, older_than: {hours}h}}}}]")
+    expect("partitions", run.step(f"ttl --config {config}")["ttl"]["partitions"], dropped_days)
+    expect("data files", run.source.count_files(), run.count // 2)
 
 
 def expire(run: Run) -> None:
@@ -309,6 +320,7 @@ JOBS = {
     "inspect": Job("`inspect`", lakes.POSITION_DELETES, inspect, JAVA),
     "dry-run": Job("`run --dry-run`", lakes.FILES, dry_run, JAVA),
     "manifests": Job("`manifests`", lakes.FILES, manifests, Peer("iceberg-go", "iceberg-go", manifests)),
+    "ttl": Job("`ttl` of half the partitions", lakes.DAYS, ttl, Peer("floor", "`inspect`", inspect)),
     "orphans": Job("`orphans --grace-period 0`", lakes.FILES, orphans, Peer("iceberg-go", "iceberg-go", orphans)),
     "check": Job("`check`", lakes.FILES, check, LISTING),
     "repair": Job("`repair` of a missing file", lakes.FILES, repair, LISTING),

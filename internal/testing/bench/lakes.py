@@ -45,15 +45,21 @@ def table_on_s3(source: harness.Input, name: str = "t") -> synthetic.Table:
     return synthetic.Table(s3.staging(source) / name, location=f"s3://{s3.BUCKET}/{name}")
 
 
-def many_files(source: harness.Input, count: int) -> None:
+def many_files(source: harness.Input, count: int, partition_type: str = "int") -> None:
     """Writes partitions of 100 tiny files, and an orphan for every 20 files."""
     table = synthetic.Table(source.directory / "t")
+    table.schemas[0]["fields"][0]["type"] = partition_type
     partitions = count // 100
     originals = list(table.parquet_files(rows.query(partitions * TINY_FILE_ROWS, partitions), TINY_FILE_ROWS))
     table.commit(manifests(table, (file for original in originals for file in (original, *table.links(original, 99)))))
     for i in range(count // 20):
         table.write(f"data/part={i % partitions}/orphan-{i}.parquet")
     table.register(source)
+
+
+def many_days(source: harness.Input, count: int) -> None:
+    """Is like many_files, but the partitions are the first days of 1970 and after."""
+    many_files(source, count, "date")
 
 
 def position_deletes(source: harness.Input, count: int) -> None:
@@ -166,6 +172,7 @@ def json_logs(source: harness.Input, count: int) -> None:
 
 
 FILES = Lake(many_files, 200_000, "{:,} files")
+DAYS = Lake(many_days, 200_000, "{:,} files")
 POSITION_DELETES = Lake(position_deletes, 40_000, "{:,} files, each with a position delete file")
 EQUALITY_DELETES = Lake(equality_deletes, 10_000, "{:,} data files and as many equality delete files")
 SNAPSHOTS = Lake(many_snapshots, 2000, "{:,} snapshots")

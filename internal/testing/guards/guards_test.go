@@ -26,7 +26,7 @@ type guard struct {
 
 var guards = slices.Concat(
 	commitGuards, catalogGuards, rewriteGuards, upsertGuards, repairGuards, ownershipGuards,
-	expireGuards, orphansGuards, settingsGuards, protectionGuards, importGuards, libraryGuards,
+	ttlGuards, expireGuards, orphansGuards, settingsGuards, protectionGuards, importGuards, libraryGuards,
 )
 
 func readSource(t *testing.T, file string) string {

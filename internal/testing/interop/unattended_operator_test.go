@@ -33,7 +33,7 @@ type operator struct {
 
 func newOperator(t *testing.T, lake *testenv.Lake, clock *lakeClock) *operator {
 	o := &operator{t: t, config: filepath.Join(t.TempDir(), "compactor.yaml")}
-	require.NoError(t, os.WriteFile(o.config, []byte(unattendedPolicy), 0o600))
+	o.setPolicy(unattendedPolicy)
 
 	proxied := *lake
 	for _, address := range []*string{&proxied.S3Endpoint, &proxied.CatalogURI} {
@@ -51,6 +51,10 @@ func newOperator(t *testing.T, lake *testenv.Lake, clock *lakeClock) *operator {
 	o.harness = &harness{t: t, lake: &proxied}
 	o.harness.setClaimMode(claim.ModeAdvisory)
 	return o
+}
+
+func (o *operator) setPolicy(policy string) {
+	require.NoError(o.t, os.WriteFile(o.config, []byte(policy), 0o600))
 }
 
 func (o *operator) command(args ...string) *exec.Cmd {

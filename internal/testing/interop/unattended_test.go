@@ -3,8 +3,11 @@
 package interop
 
 import (
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"compactor/internal/testing/testenv"
 )
@@ -26,6 +29,7 @@ const (
 	retentionDays = 7
 	orphanDays    = 3
 	graceDays     = 7
+	ttlDays       = 30
 )
 
 // The documented schedule is quiet on a healthy lake and loud on a broken one. The test knows only
@@ -39,6 +43,7 @@ func TestUnattended_NinetyDays(t *testing.T) {
 	s.planExpirationByPyIceberg()
 	s.planManualMaintenance()
 	s.planFailedCommit()
+	s.planThirtyDayTable()
 
 	for s.day = 1; s.day <= 90; s.day++ {
 		for _, event := range s.calendar[s.day] {
@@ -171,10 +176,42 @@ func (s *simulation) planFailedCommit() {
 	})
 }
 
+// A table keeps the last 30 days. The clock cannot change the dates in data files, so the simulation ends today, and the
+// policy is adjusted each day to give the simulated cutoff.
+func (s *simulation) planThirtyDayTable() {
+	dateOf := func(day int) time.Time { return s.started.Truncate(24*time.Hour).AddDate(0, 0, day-90) }
+	logs := &modelTable{name: "shop.logs", rows: map[int]int{}, lastCurrent: map[int64]int{}}
+	s.tables = append(s.tables, logs)
+	s.call(nil, "create_daily", logs.name)
+
+	written := map[int]int{} // The day of each row, by ID.
+	for day := 1; day <= 90; day++ {
+		s.on(day, func() {
+			if day%5 == 1 || s.random.IntN(5) == 0 {
+				rows := s.newRows(logs, "append")
+				s.call(nil, "append_on", logs.name, rows, dateOf(day).Format(time.DateOnly))
+				for id, value := range rows {
+					logs.rows[id] = value
+					written[id] = day
+				}
+			}
+
+			cutoff := dateOf(day - ttlDays).Add(12 * time.Hour)
+			s.operator.setPolicy(fmt.Sprintf("%s  - {match: shop.logs, ttl: {column: at, older_than: %s}}\n", unattendedPolicy, time.Since(cutoff).Round(time.Hour)))
+			before := len(logs.rows)
+			maps.DeleteFunc(logs.rows, func(id, _ int) bool { return written[id] < day-ttlDays })
+			if len(logs.rows) < before {
+				logs.verified = 0
+			}
+		})
+	}
+}
+
 // simulation is a lake, the plan of what happens to it, and a model of what it must contain.
 type simulation struct {
 	t        *testing.T
 	random   *rand.Rand
+	started  time.Time
 	day      int
 	calendar map[int][]func()
 
@@ -196,6 +233,7 @@ func newSimulation(t *testing.T) *simulation {
 	return &simulation{
 		t:        t,
 		random:   rand.New(rand.NewPCG(seed, 0)),
+		started:  time.Now().UTC(),
 		calendar: map[int][]func(){},
 		lake:     lake,
 		clock:    clock,

@@ -32,6 +32,8 @@ public final class Oracle {
           return read(lines[0], lines[1]);
         case "upserts":
           return Rewrites.run(lines[0], List.of(lines).subList(1, lines.length).toArray(String[]::new));
+        case "events":
+          return Events.run(lines[0], List.of(lines).subList(1, lines.length).toArray(String[]::new));
         case "expire":
           try (JdbcCatalog catalog = localCatalog(lines[0])) {
             return expire(catalog.loadTable(TableIdentifier.of("db", "t")));

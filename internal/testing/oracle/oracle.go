@@ -29,10 +29,12 @@ func Start(t *testing.T) *Java {
 	dir := filepath.Dir(source)
 	server := testenv.NewJavaServer(t, testenv.JavaOptions{
 		// Without these options, each call spends most of its time waiting.
-		Args:    []string{"-Diceberg.scan.plan-in-worker-pool=false", "-Dsun.net.httpserver.nodelay=true", "Oracle"},
-		Home:    testenv.JavaHome(),
-		Jars:    "oracle",
-		Sources: []string{filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "Rewrites.java"), filepath.Join(dir, "../interop/engines/Commands.java")},
+		Args: []string{"-Diceberg.scan.plan-in-worker-pool=false", "-Dsun.net.httpserver.nodelay=true", "Oracle"},
+		Home: testenv.JavaHome(),
+		Jars: "oracle",
+		Sources: []string{
+			filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "Events.java"), filepath.Join(dir, "Rewrites.java"), filepath.Join(dir, "../interop/engines/Commands.java"),
+		},
 	})
 	server.Start(t)
 	return &Java{url: server.URL}

@@ -138,7 +138,12 @@ func (f *Fixture) maintainer(step maintenance.Step) (*maintenance.Maintainer, ma
 	if f.loaded != nil {
 		settings["defaults.branch"] = branchview.Name(f.loaded)
 	}
-	cfg, err := runner.LoadConfig(config.Source{Flags: settings, CatalogOptional: true})
+	src := config.Source{Flags: settings, CatalogOptional: true}
+	if f.YAML != "" {
+		src.Path = "compactor.yaml"
+		src.ReadFile = func(string) ([]byte, error) { return []byte(f.YAML), nil }
+	}
+	cfg, err := runner.LoadConfig(src)
 	require.NoError(f.T, err)
 
 	r := &runner.Runner{

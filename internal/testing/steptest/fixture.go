@@ -49,6 +49,7 @@ type Fixture struct {
 
 	// A test may change these fields between steps.
 	Settings     map[string]string // configuration keys, as flags set them
+	YAML         string            // the configuration file, if any
 	Commit       commit.Config     // nonzero fields replace those of a step
 	CommitWait   time.Duration     // see ownership.Options
 	Verify       bool              // applies to every compaction

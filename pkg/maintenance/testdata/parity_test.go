@@ -82,13 +82,13 @@ func TestParity_EveryStep(t *testing.T) {
 	const age, count = "history.expire.max-snapshot-age-ms", "history.expire.min-snapshots-to-keep"
 	for name, c := range map[string]struct {
 		props     iceberg.Properties
-		snapshots int // of six appends and the commits of manifests, compact and run; expire precedes the last
+		snapshots int // of six appends and the commits of manifests and compact
 	}{
-		"defaults":          {nil, 9},
-		"a year of history": {iceberg.Properties{age: "31536000000", "compactor.expire.enabled": "true"}, 9},
-		"three snapshots":   {iceberg.Properties{age: "0", count: "3", "compactor.orphans.enabled": "true"}, 4},
+		"defaults":          {nil, 8},
+		"a year of history": {iceberg.Properties{age: "31536000000", "compactor.expire.enabled": "true"}, 8},
+		"three snapshots":   {iceberg.Properties{age: "0", count: "3", "compactor.orphans.enabled": "true"}, 3},
 		"disabled":          {iceberg.Properties{age: "0", "compactor.disabled": "true"}, 6},
-		"invalid retention": {iceberg.Properties{age: "0", count: "many"}, 9},
+		"invalid retention": {iceberg.Properties{age: "0", count: "many"}, 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

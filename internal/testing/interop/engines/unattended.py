@@ -1,9 +1,13 @@
 """What PyIceberg and DuckDB do and see in TestUnattended_NinetyDays. Both use their default settings."""
+import datetime
+
 import pyarrow as pa
 from pyiceberg.catalog import load_catalog
 from pyiceberg.manifest import DataFileContent
+from pyiceberg.transforms import DayTransform
 
 SCHEMA = pa.schema([("id", pa.int64()), ("value", pa.int64())])
+TIME = pa.field("at", pa.timestamp("us", "UTC"))
 
 
 def to_arrow(rows):
@@ -26,6 +30,16 @@ class Lake:
             self.duck.execute(f"CREATE TABLE lake.{name} (id BIGINT, value BIGINT)")
         else:
             self.catalog.create_table(name, SCHEMA)
+
+    def create_daily(self, name: str) -> None:
+        """Creates a table with a further column, by whose day it is partitioned."""
+        self.catalog.create_namespace_if_not_exists(name.split(".")[0])
+        with self.catalog.create_table(name, SCHEMA.append(TIME)).update_spec() as spec:
+            spec.add_field(TIME.name, DayTransform())
+
+    def append_on(self, name: str, rows: dict[str, int], date: str) -> None:
+        times = [datetime.datetime.fromisoformat(f"{date}T23:59:59Z")] * len(rows)
+        self.catalog.load_table(name).append(to_arrow(rows).append_column(TIME, [times]))
 
     def rename(self, engine, name, new_name):
         if engine == "DuckDB":

@@ -1,0 +1,93 @@
+package guards
+
+// ttlGuards keep the ttl step from removing more rows than its policy names.
+var ttlGuards = []guard{
+	{
+		name:        "ttl keeps the partition that contains the cutoff",
+		file:        "internal/step/ttl/rule.go",
+		snippet:     "n < f.period.of(r.cutoff)",
+		replacement: "n <= f.period.of(r.cutoff)",
+		test:        "TestTTL_KeepsPartitionOfCutoff",
+	},
+	{
+		name:        "ttl keeps a file whose bound is not old",
+		file:        "internal/step/ttl/rule.go",
+		snippet:     "upper >= unit.of(r.cutoff)",
+		replacement: "upper < unit.of(time.Time{})",
+		test:        "TestTTL_KeepsFileWithNewerBound",
+	},
+	{
+		name:        "ttl uses only the partition fields of its column",
+		file:        "internal/step/ttl/rule.go",
+		snippet:     "isTime && f.SourceID() == r.column.ID",
+		replacement: "isTime",
+		test:        "TestTTL_MatchesColumnByFieldID",
+	},
+	{
+		name:        "ttl allows for the zone of a local time",
+		file:        "internal/step/ttl/rule.go",
+		snippet:     "if !hasZone {",
+		replacement: "if !hasZone && false {",
+		test:        "TestTTL_UsesEarliestClock",
+		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "ttl uses the earliest clock",
+		file:        "pkg/maintenance/ttl.go",
+		snippet:     "slices.MinFunc(times",
+		replacement: "slices.MaxFunc(times",
+		test:        "TestTTL_UsesEarliestClock",
+		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "ttl keeps anchors",
+		file:        "internal/step/ttl/plan.go",
+		snippet:     "!hasEnded || manifest.IsAnchor(df)",
+		replacement: "!hasEnded",
+		test:        "TestTTL_KeepsAnchors",
+	},
+	{
+		name:        "ttl removes only the vectors of dropped files",
+		file:        "internal/step/ttl/plan.go",
+		snippet:     " && isRemoved[deletefile.Target(df)]",
+		replacement: "",
+		test:        "TestTTL_RemovesOnlyVectorsOfDroppedFiles",
+	},
+	{
+		name:        "a run never empties a table",
+		file:        "pkg/maintenance/ttl.go",
+		snippet:     "KeepsLastRows: t.IsScheduled(),",
+		replacement: "KeepsLastRows: false,",
+		test:        "TestTTL_RunKeepsLastRows",
+		pkg:         "internal/step/ttl",
+	},
+	{
+		name:        "ttl moves no branch that is not listed",
+		file:        "internal/step/ttl/ttl.go",
+		snippet:     "func(name string) bool { return !slices.Contains(mayMove, name) }",
+		replacement: "func(string) bool { return false }",
+		test:        "TestTTL_MovesOnlyListedBranches",
+	},
+	{
+		name:        "ttl leaves no published branch behind",
+		file:        "internal/step/ttl/ttl.go",
+		snippet:     "if !slices.Contains(mayMove, name) {",
+		replacement: "if false {",
+		test:        "TestTTL_MovesOnlyListedBranches",
+	},
+	{
+		name:        "ttl takes no wildcard",
+		file:        "internal/config/ttl.go",
+		snippet:     "if IsGlob(t.Match) {",
+		replacement: "if false {",
+		test:        "TestTTL_NeedsAnEntryThatNamesTheTable",
+	},
+	{
+		name:        "a late delete of a dropped file is not lost",
+		file:        "internal/check/lostdeletes.go",
+		snippet:     "s.drops = append(s.drops, snap)",
+		replacement: "s.drops = nil",
+		test:        "TestTTL_LateDeleteIsNotLost",
+		pkg:         "internal/step/ttl",
+	},
+}
