@@ -440,6 +440,7 @@ setup_model() {
 setup_integration() {
 	require_c
 	[ -x /usr/sbin/pgbouncer ] || require_package pgbouncer pgbouncer
+	require_package jq jq
 	require_package prometheus promtool
 	require_package prometheus-pushgateway prometheus-pushgateway
 	require_package chromium-headless-shell chromium-headless-shell

@@ -82,6 +82,7 @@ var adviceAudiences = map[string][]string{
 	"cmd/compactor/keyflags.go":                  {}, // It has help texts for many commands.
 	"cmd/compactor/doctor.go":                    {"doctor"},
 	"cmd/compactor/expire.go":                    {"expire"},
+	"cmd/compactor/history.go":                   {"history"},
 	"cmd/compactor/inspect":                      {"inspect"},
 	"cmd/compactor/orphans.go":                   {"orphans"},
 	"cmd/compactor/repair.go":                    {"repair"},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -220,7 +221,7 @@ func TestDryRun_AllSteps(t *testing.T) {
 	require.ElementsMatch(t, tabletest.Files(t, tbl), dry[0].Plan.Groups[0].Files)
 	require.Len(t, dry[3].Expire.Snapshots, 5)
 	require.Equal(t, []string{orphan}, orphanPaths(dry[4]))
-	require.Contains(t, dry[4].Reason, "may change after compact")
+	require.Equal(t, 1, strings.Count(f.textOf("run", "--dry-run", "-o", "text"), "the plan may change"))
 
 	start()
 	r := f.runOnTable("run")
@@ -261,7 +262,6 @@ func TestDryRun_ListsEveryDeletion(t *testing.T) {
 	require.Len(t, dry[3].Expire.Snapshots, 3)
 	planned := slices.Concat(dry[3].Expire.Files.Paths, orphanPaths(dry[4]))
 	require.Contains(t, planned, orphan)
-	require.Contains(t, dry[4].Reason, "may change after expire")
 
 	start()
 	r := f.runOnTable("run")

@@ -213,6 +213,7 @@ func TestErasure_Routine(t *testing.T) {
 				run(weekly[1], weekly[2:len(weekly)-1]...)
 			} else {
 				tabletest.Append(t, f.load(), `[{"id":100}]`)
+				run("run", "--expire", "--orphans") // The delete has to be old before its manifests are merged.
 			}
 			run("run", "--expire", "--orphans")
 			require.Empty(t, f.objectsWith(erasedName))
@@ -223,7 +224,7 @@ func TestErasure_Routine(t *testing.T) {
 func TestErasure_CheckFailsWhileSnapshotsRemain(t *testing.T) {
 	blocks := docBlocks(t, "docs/guides/deletes.md")
 	line := blocks[slices.IndexFunc(blocks, func(b docBlock) bool { return strings.Contains(b.body, "| grep") })].body
-	command, pattern, _ := strings.Cut(strings.TrimSpace(line), " sales.returns | grep ")
+	command, pattern, _ := strings.Cut(strings.TrimSpace(line), " sales.returns | grep -o ")
 
 	setRef := func(name string, kind table.RefType, minSnapshots int) func(*fixture) table.Update {
 		return func(f *fixture) table.Update {

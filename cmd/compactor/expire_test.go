@@ -363,14 +363,14 @@ func TestExpire_ReportsRetention(t *testing.T) {
 	t.Parallel()
 	f := newScheduledTable(t)
 	delete(f.cli.env, "COMPACTOR_DEFAULTS_EXPIRE_OLDER_THAN")
-	require.Contains(t, f.run(0, "expire ns.events"), "no snapshot is old enough to expire; the snapshot retention is 5d")
+	require.Contains(t, f.run(0, "expire ns.events"), "nothing to expire (retention 5d)")
 	require.Regexp(t, "would expire 1 .*; the snapshot retention is 0s", f.run(0, "expire ns.events --older-than 0s --dry-run"))
 	require.Regexp(t, "1 snapshot expired.*; the snapshot retention is 0s", f.run(0, "expire ns.events --older-than 0s"))
 
 	f.CommitUpdates(table.NewSetPropertiesUpdate(map[string]string{"history.expire.max-snapshot-age-ms": "7776000000"}))
-	require.Contains(t, f.run(0, "expire ns.events"), "; the snapshot retention is 90d")
+	require.Contains(t, f.run(0, "expire ns.events"), "(retention 90d)")
 	f.CommitUpdates(table.NewSetSnapshotRefUpdate(table.MainBranch, f.Load().CurrentSnapshot().SnapshotID, table.BranchRef, 0, 3600000, 0))
-	require.Contains(t, f.run(0, "expire ns.events"), "; the snapshot retention is 1h")
+	require.Contains(t, f.run(0, "expire ns.events"), "(retention 1h)")
 }
 
 func TestExpire_LogsWhereFilesWent(t *testing.T) {

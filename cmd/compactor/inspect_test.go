@@ -184,7 +184,7 @@ func TestInspect_BeforeAndAfterMaintenance(t *testing.T) {
 	for _, v := range h.Steps {
 		due[v.Step] = v.Due
 	}
-	require.Equal(t, map[string]bool{"compact": true, "manifests": true, "statistics": false, "expire": true, "orphans": false}, due)
+	require.Equal(t, map[string]bool{"compact": true, "manifests": false, "statistics": false, "expire": true, "orphans": false}, due)
 	require.Equal(t, before, f.objects(), "nothing is written")
 
 	require.NoError(t, json.Unmarshal([]byte(f.runOnTable("inspect", "--where", "id < 10").stdout), &doc))

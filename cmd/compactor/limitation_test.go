@@ -78,7 +78,11 @@ func TestLimitation_FailsOnlyExplicitSteps(t *testing.T) {
 			require.NoError(t, err)
 			require.Contains(t, string(metrics), `compactor_steps_not_applicable{reason="`+c.limitation+`",step="`+c.step+`"} 1`)
 			require.Contains(t, string(metrics), "\ncompactor_last_success_timestamp_seconds ")
-			require.NotContains(t, string(metrics), f.name(), "only unsuccessful tables are named")
+			if c.limitation == "file-format" {
+				require.Contains(t, string(metrics), `compactor_table_neglected_files{table="lake.events"} 6`)
+			} else {
+				require.NotContains(t, string(metrics), f.name(), "only unsuccessful and neglected tables are named")
+			}
 
 			require.Regexp(t, c.step+` +skipped: \w`, f.compactor("run", "--config", f.config, "--all").stdout)
 			require.Equal(t, 3, f.runOnTable(c.step).code)

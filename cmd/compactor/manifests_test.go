@@ -172,9 +172,6 @@ func TestRun_ExecutesStepsInOrder(t *testing.T) {
 	f.env["COMPACTOR_DEFAULTS_COMPACT_MIN_INPUT_FILES"] = "2"
 	dry := f.runOnTable("run", "--dry-run").steps(t)
 	require.Equal(t, []string{"compact", "manifests", "statistics", "expire", "orphans"}, []string{dry[0].Step, dry[1].Step, dry[2].Step, dry[3].Step, dry[4].Step})
-	require.NotContains(t, dry[0].Reason, "may change after")
-	require.Contains(t, dry[1].Reason, "may change after compact")
-	require.Contains(t, dry[3].Reason, "may change after compact")
 	require.Zero(t, f.commitCount())
 
 	r := f.runOnTable("run")

@@ -73,7 +73,7 @@ func TestRun_ReportsCost(t *testing.T) {
 	metrics, err := os.ReadFile(textfile)
 	require.NoError(t, err)
 	require.Contains(t, string(metrics), fmt.Sprintf("\ncompactor_store_requests %d\n", len(f.s3.Requests())))
-	require.Regexp(t, `\nCost: \d+ requests, .* downloaded, .* uploaded, [\d.]+s of CPU, .*iB of memory\n`, f.compactor(f.args("run")...).stdout)
+	require.Regexp(t, `\nCost: \d+ requests, .* downloaded, .* uploaded, [\d.]+s of CPU, .*iB of memory\n`, f.textOf("run"))
 }
 
 func TestBehind_NamesTablesNotReached(t *testing.T) {
@@ -93,7 +93,7 @@ func TestBehind_NamesTableOfAvroFiles(t *testing.T) {
 
 	require.Contains(t, n.requireExit(0, "run --all"), "Behind: not compacted until a setting changes: watched.events (103 files)\n")
 	require.Equal(t, "neglected_files 103", n.seriesAfter("run --all --expire"))
-	require.Regexp(t, `(?s)compaction skips 103 small files: .*avro.*Behind: watched.events \(103 files\)`, n.requireExit(0, "inspect --all"))
+	require.Regexp(t, `(?s)compaction skips 103 small files: .*avro.*Behind: watched.events \(103 files to merge\)`, n.requireExit(0, "inspect --all"))
 
 	// No compaction would merge fewer files than this.
 	n.setProperties(iceberg.Properties{"compactor.compact.min-input-files": "104"})
@@ -125,4 +125,9 @@ func TestRun_MergesManifestsOnlyForGain(t *testing.T) {
 	tabletest.AppendFiles(t, tbl, 1, 1)
 	require.Contains(t, n.requireExit(0, "run --all --dry-run"), "Total: would merge the manifests of 1 table (dry run)")
 	require.Contains(t, n.requireExit(0, "run --all"), "11 manifests merged into 1")
+}
+
+// textOf returns the text report of a command on the table.
+func (f *fixture) textOf(args ...string) string {
+	return f.compactor(append(args, "--config", f.config, f.name())...).stdout
 }

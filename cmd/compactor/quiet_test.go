@@ -120,12 +120,13 @@ func TestOutput_SharedCauseIsPrintedOnce(t *testing.T) {
 	}
 }
 
-func TestRun_OnlyCountsTablesNotReached(t *testing.T) {
+func TestRun_NamesTablesNotReachedOnce(t *testing.T) {
 	t.Parallel()
 	config, _ := sampleTable(t, "watched.empty")
 	f := &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}
 
 	r := f.compactor("run", "--all", "--max-duration", "1ns")
 	require.Contains(t, r.stdout, "2 tables: 2 deferred", r.stderr)
-	require.NotContains(t, r.stdout+r.stderr, "watched.")
+	require.Contains(t, r.stdout, "Behind: not reached: watched.empty, watched.events\n")
+	require.Equal(t, 2, strings.Count(r.stdout+r.stderr, "watched."), "the tables have no section of their own")
 }

@@ -32,7 +32,7 @@ func parseRun(c *cli.Context, tables maintenance.Tables) (session.Command, error
 func onRunUsageError(c *cli.Context, err error, isSubcommand bool) error {
 	name := cmdline.UnknownFlag(err)
 	if name == "ttl" {
-		return outcome.Usagef("run has no --ttl: give the table a ttl policy; see compactor ttl --help")
+		return outcome.Usagef("run has no --%s: give the table a ttl policy; see compactor help ttl", name)
 	}
 
 	var commands, keys []string

@@ -96,7 +96,9 @@ func TestReportSchema_RejectsInvalidReports(t *testing.T) {
 	require.NoError(t, err)
 	const valid = `{"program":"compactor","version":"v","run_id":"r","started_at":"2026-01-02T03:04:05Z","finished_at":"2026-01-02T03:04:05Z","exit_code":0,
 		"totals":{"tables":0,"commits":0,"files_read":0,"bytes_read":0,"files_written":0,"bytes_written":0,"snapshots_expired":0,
-			"files_deleted":0,"bytes_freed":0,"files_trashed":0,"bytes_trashed":0,"files_restored":0,"reclaimable_bytes":0},
+			"files_deleted":0,"bytes_freed":0,"files_trashed":0,"bytes_trashed":0,"files_restored":0,"reclaimable_bytes":0,
+			"dropped":{"partitions":0,"files":0,"rows":0,"bytes":0}},
+		"cost":{"store_requests":0,"bytes_downloaded":0,"bytes_uploaded":0,"cpu_seconds":0,"peak_memory_bytes":0},
 		"work_left":{"groups":0,"files":0,"bytes":0,"tables_not_reached":0},
 		"tables":[{"table":"a.b","status":"done","exit_code":0,"steps":[]}]}`
 	requireValidReport(t, valid)

@@ -26,5 +26,5 @@ func TestSteps_AreRegisteredEverywhere(t *testing.T) {
 		require.NotNil(t, new(config.Policy).Switch(step.Step), "%s needs a switch in the policy", step.Step)
 		require.NotEmpty(t, config.Default("defaults."+step.Step+".enabled"), "add the key of %s to package config", step.Step)
 	}
-	require.Equal(t, result.ScheduledSteps(), names)
+	require.Equal(t, result.ScheduledSteps(), append([]string{result.StepTTL}, names...), "only ttl needs a policy to run")
 }

@@ -30,5 +30,5 @@ func onTTLUsageError(c *cli.Context, err error, isSubcommand bool) error {
 	if !slices.Contains([]string{"all", "column", olderThanFlag}, name) {
 		return cmdline.OnUsageError(c, err, isSubcommand)
 	}
-	return outcome.Usagef("ttl has no --%s, because it removes rows: name each table, and set its policy in the configuration file; see compactor ttl --help", name)
+	return outcome.Usagef("ttl has no --%s, because it removes rows: name each table, and set its policy in the configuration file; see compactor help ttl", name)
 }

@@ -34,13 +34,13 @@ func TestTTL_Reports(t *testing.T) {
 	f := newThirtyDayTable(t)
 	last := fmt.Sprintf("snapshot %d is the last that has these rows", *history.Head(f.load()))
 	require.Equal(t, 2, f.compactor("ttl", "--config", f.config, "--all").code)
-	require.Regexp(t, `ttl +due: would drop 2 partitions`, f.compactor(f.args("inspect")...).stdout)
+	require.Regexp(t, `ttl +due: would drop 2 partitions`, f.textOf("inspect"))
 
-	planned := f.compactor(f.args("ttl", "--dry-run")...).stdout
-	require.Regexp(t, `would drop 2 partitions \(2 rows, \d+ B\) with day before `, planned)
+	planned := f.textOf("ttl", "--dry-run")
+	require.Regexp(t, `would drop 2 partitions \(2 rows, [\d.]+ KiB\) with day before `, planned)
 	require.Contains(t, planned, last)
 
-	done := f.compactor(f.args("run")...).stdout
+	done := f.textOf("run")
 	require.Regexp(t, `(?s)ttl +dropped 2 partitions .*compact .*Total: 2 old rows dropped`, done)
 	require.Contains(t, done, last)
 	require.NotContains(t, done, "rollback")
@@ -51,21 +51,31 @@ func TestTTL_Reports(t *testing.T) {
 func TestTTL_UsesEarliestClock(t *testing.T) {
 	t.Parallel()
 	f := newThirtyDayTable(t)
-	requireCutoff := func(lagDays, wantRows int) {
+	requireCutoff := func(lag time.Duration, wantRows int) {
 		t.Helper()
-		rep := f.runOnTable("ttl", "--dry-run").step(t).TTL
-		require.WithinDuration(t, time.Now().UTC().AddDate(0, 0, -30-lagDays).Add(-12*time.Hour), rep.Cutoff, time.Minute)
+		r := f.runOnTable("ttl", "--dry-run")
+		require.Zero(t, r.code, r.stdout)
+		rep := r.step(t).TTL
+		require.WithinDuration(t, time.Now().UTC().AddDate(0, 0, -30).Add(-12*time.Hour-lag), rep.Cutoff, time.Minute)
 		require.EqualValues(t, wantRows, rep.Rows)
 	}
-	for _, server := range []*testenv.Proxy{f.catalog, f.s3} {
-		for lagDays, wantRows := range map[int]int{10: 1, -40: 2} {
-			server.Handle(testenv.Rule{Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
-				header.Set("Date", time.Now().UTC().AddDate(0, 0, -lagDays).Format(http.TimeFormat))
-				return status, body
-			})})
-			requireCutoff(max(0, lagDays), wantRows)
-			server.ClearRules()
-		}
+	for _, tt := range []struct {
+		server   *testenv.Proxy
+		lag      time.Duration
+		wantRows int
+	}{
+		{f.catalog, 10 * 24 * time.Hour, 1},
+		{f.catalog, -40 * 24 * time.Hour, 2},
+		// The SDK signs with the time that the store reports, and the real store tolerates 15 minutes.
+		{f.s3, 10 * time.Minute, 2},
+		{f.s3, -10 * time.Minute, 2},
+	} {
+		tt.server.Handle(testenv.Rule{Action: testenv.RewriteResponse(func(status int, header http.Header, body []byte) (int, []byte) {
+			header.Set("Date", time.Now().UTC().Add(-tt.lag).Format(http.TimeFormat))
+			return status, body
+		})})
+		requireCutoff(max(0, tt.lag), tt.wantRows)
+		tt.server.ClearRules()
 	}
 
 	f.now = func() time.Time { return time.Now().AddDate(1, 0, 0) }

@@ -201,6 +201,9 @@ func (s schema) suggest(section, name string) string {
 	if namesTTL(name) && s[keyTTLColumn] == nil {
 		return ttlAdvice
 	}
+	if section == sectionTTL && name == "enabled" {
+		return "; to turn ttl off, remove its section"
+	}
 
 	var inOtherSections []string
 	for _, full := range slices.Sorted(maps.Keys(s)) {

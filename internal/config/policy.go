@@ -325,6 +325,7 @@ func (m *merger) mergeTables() {
 			}
 			t.Set[k.name] = s.origin
 		}
+		checkTTL(&m.violations, e, t)
 		m.cfg.Tables = append(m.cfg.Tables, t)
 	}
 }

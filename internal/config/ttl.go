@@ -35,20 +35,19 @@ func namesTTL(name string) bool {
 	return slices.Contains(strings.FieldsFunc(strings.ToLower(name), isSeparator), sectionTTL)
 }
 
-// checkTTL validates the ttl section of an entry as a whole.
-func checkTTL(v *Violations, label string, t TablePolicy) {
-	if !slices.ContainsFunc(ttlKeys(), func(k *key) bool { return t.has(k.name) }) {
+// checkTTL validates the ttl section of an entry as a whole. t has the valid values of e.
+func checkTTL(v *Violations, e tableEntry, t TablePolicy) {
+	isGiven := func(key string) bool {
+		_, found := e.settings[key]
+		return found
+	}
+	if !slices.ContainsFunc(ttlKeys(), func(k *key) bool { return isGiven(k.name) }) {
 		return
 	}
 	if IsGlob(t.Match) {
-		v.add(label+".match", t.Set[keyMatch], "%q has a wildcard, but ttl removes rows; write one entry for each table", t.Match)
+		v.add(e.origin.Name+".match", t.Set[keyMatch], "%q has a wildcard, but ttl removes rows; write one entry for each table", t.Match)
 	}
-	if !t.has(keyTTLColumn) || !t.has(keyTTLAge) {
-		v.add(label+"."+sectionTTL, t.Origin, "needs both column and older_than, such as {column: event_time, older_than: 30d}")
+	if !isGiven(keyTTLColumn) || !isGiven(keyTTLAge) {
+		v.add(e.origin.Name+"."+sectionTTL, e.origin, "needs both column and older_than, such as {column: event_time, older_than: 30d}")
 	}
-}
-
-func (t *TablePolicy) has(key string) bool {
-	_, isSet := t.Set[key]
-	return isSet
 }

@@ -36,6 +36,8 @@ func TestTTL_NeedsAnEntryThatNamesTheTable(t *testing.T) {
 		_, err := loadPolicies(yaml)
 		require.ErrorContains(t, err, want, yaml)
 	}
+	_, err := loadPolicies("tables: [{match: a.b, ttl: {column: ts, older_than: 1y}}]")
+	require.Len(t, err, 1)
 	for _, name := range []string{"COMPACTOR_DEFAULTS_TTL_OLDER_THAN", "COMPACTOR_TTL_OLDER_THAN"} {
 		_, err := loadPolicies("", name)
 		require.ErrorContains(t, err, "ttl is valid only in an entry")

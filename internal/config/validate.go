@@ -179,7 +179,6 @@ func (c *Config) checkTables(v *Violations) {
 			v.add(label+".match", t.Set[keyMatch], "%v", err)
 		}
 
-		checkTTL(v, label, t)
 		for _, k := range entryPolicyKeys() {
 			o, set := t.Set[k.name]
 			if !set {
@@ -195,7 +194,8 @@ func (c *Config) checkTables(v *Violations) {
 
 // checkMerged validates a table entry merged with the defaults, if the entry sets a size or the layout.
 func (c *Config) checkMerged(v *Violations, label string, t TablePolicy) {
-	if !slices.ContainsFunc([]string{keyTargetFileSize, keyMinFileSize, keyMaxFileSize, keyMaxGroupSize, keyStrategy, keySortOrder, keyClusterBy}, t.has) {
+	isSet := func(name string) bool { _, has := t.Set[name]; return has }
+	if !slices.ContainsFunc([]string{keyTargetFileSize, keyMinFileSize, keyMaxFileSize, keyMaxGroupSize, keyStrategy, keySortOrder, keyClusterBy}, isSet) {
 		return
 	}
 

@@ -99,11 +99,11 @@ type Deletes struct {
 	Ratio         float64 `json:"deleted_row_ratio"`
 	// EqualityRecords counts the keys in equality delete files. A key can match any number of rows.
 	EqualityRecords int64 `json:"equality_records"`
+	// EstimatedRatio is like Ratio but assumes one deleted row per equality record. It is at most 1.
+	EstimatedRatio float64 `json:"estimated_deleted_row_ratio"`
 	// DanglingFiles counts the files above that apply to no live data file. Their records count only in DanglingRecords.
 	DanglingFiles   int64 `json:"dangling_files"`
 	DanglingRecords int64 `json:"dangling_records"`
-	// EstimatedRatio is like Ratio but assumes one deleted row per equality record. It is at most 1.
-	EstimatedRatio float64 `json:"estimated_deleted_row_ratio"`
 }
 
 // Snapshots counts snapshots by age.

@@ -68,7 +68,7 @@ func Behind(tables []Health) string {
 	slices.SortStableFunc(behind, func(a, b Health) int { return cmp.Compare(b.backlog(), a.backlog()) })
 	var names []string
 	for _, h := range behind {
-		names = append(names, fmt.Sprintf("%s (%s)", h.Title(), textfmt.Count(h.backlog(), "file")))
+		names = append(names, fmt.Sprintf("%s (%s)", h.Title(), textfmt.Count(h.backlog(), "file")+" to merge"))
 	}
 	return textfmt.JoinTruncated(names)
 }

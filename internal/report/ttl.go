@@ -56,6 +56,9 @@ func writeDropped(line lineFunc, s result.Step) {
 	if s.Code == result.Interrupted {
 		line("dropped", "%s with %s before %s", describeDropped(t.Dropped), t.Column, t.Cutoff.Format(time.RFC3339))
 	}
+	if t.RemovesLastRows {
+		line("warning", "the table has no newer row")
+	}
 	line("before", "snapshot %d is the last that has these rows", *t.LastSnapshot)
 }
 

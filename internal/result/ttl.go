@@ -10,6 +10,8 @@ type TTL struct {
 	// LastSnapshot is the last snapshot that has the dropped rows.
 	LastSnapshot *int64 `json:"last_snapshot_with_rows,omitempty"`
 	FilesLeft    int    `json:"files_left"` // in old partitions, for the next run
+	// RemovesLastRows is true if no row with a later time remains.
+	RemovesLastRows bool `json:"removes_last_rows,omitempty"`
 
 	// Unpartitioned, Unwritable and Contradicted count data files that stay whatever their age.
 	Unpartitioned int `json:"files_without_time_partition"`        // their partition spec lacks the column

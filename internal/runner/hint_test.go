@@ -237,7 +237,9 @@ func TestRun_KeepsSmallFilesInTheirOwnManifest(t *testing.T) {
 	h.run()
 	require.Equal(t, []int{1, 1, 600}, entries(), "after a compaction")
 
-	h.commit(imaginary(2)...)
+	for batch := range slices.Chunk(imaginary(2), 50) {
+		h.commit(batch...)
+	}
 	require.Equal(t, outcome.Done, h.run()[result.StepManifests].Status)
 	require.Equal(t, []int{2, 1200}, entries(), "after a merge")
 	require.Equal(t, outcome.NothingToDo, h.run()[result.StepManifests].Status)

@@ -33,8 +33,12 @@ func memoryWithin(limits ...memlimit.Provider) int64 {
 	return int64(max(MinMemory, min(4<<30, slices.Min(known)/4*3)))
 }
 
-// sortMemoryFactor is the memory that a sort is assumed to need, as a multiple of its compressed input.
-const sortMemoryFactor = 8
+const (
+	// sortMemoryFactor is the memory that a sort is assumed to need, as a multiple of its compressed input.
+	sortMemoryFactor = 8
+	// sortBufferMemory is the part of a group's memory that decodes its inputs and encodes its outputs, in bytes.
+	sortBufferMemory = 64 << 20
+)
 
 // freeTempBytes returns the free space in the temporary directory, to which sorts spill, but at most TempSize if that
 // is set. It returns 0 if the directory is unusable.
@@ -54,7 +58,13 @@ func (b *Budget) freeTempBytes() uint64 {
 // SortableBytes returns how many bytes of compressed input files one table can sort at once, with its part of the
 // temporary space or in its memory. The planner limits sorted file groups by it.
 func (b *Budget) SortableBytes() int64 {
-	return sortableBytes(b.freeTempBytes()/uint64(b.concurrentTables()), b.TableMemory())
+	return sortableBytes(b.freeTempBytes()/uint64(b.concurrentTables()), b.groupSortMemory())
+}
+
+// groupSortMemory returns the memory that each concurrent file group has for the rows that it sorts.
+func (b *Budget) groupSortMemory() int64 {
+	groups := max(1, b.ParallelGroups)
+	return max(0, (b.TableMemory()-ReservedMemory(groups))/int64(groups)-sortBufferMemory)
 }
 
 // sortableBytes returns how many bytes of compressed input can be sorted with freeDisk bytes of temporary space or with

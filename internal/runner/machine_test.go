@@ -28,3 +28,13 @@ func TestSortableBytes_FollowsVolumeSize(t *testing.T) {
 	b := Budget{TempDir: t.TempDir(), TempSize: 320 << 20, Memory: BaseMemory, parts: 2}
 	require.EqualValues(t, 32<<20, b.SortableBytes())
 }
+
+// A sort of 30 MiB spills with 256 MiB of memory, so a plan without temporary space must not rely on memory for it.
+func TestSortableBytes_CountsOnlyMemoryForRows(t *testing.T) {
+	sortable := func(memory int64) int64 {
+		b := Budget{TempDir: t.TempDir(), TempSize: 16 << 20, Memory: memory, ParallelGroups: 1}
+		return b.SortableBytes()
+	}
+	require.Less(t, sortable(256<<20), int64(16<<20))
+	require.Greater(t, sortable(4<<30), int64(256<<20))
+}

@@ -28,7 +28,8 @@ type Options struct {
 	// Where is a SQL condition that restricts the merge to the manifests that list at least one file that may match it.
 	// If it is empty, all manifests are considered.
 	Where string
-	// MinSaved, if positive, leaves the manifests alone unless a merge eliminates that many, or repairs a malformed one.
+	// MinSaved, if positive, leaves the manifests alone unless a merge eliminates that many, repairs a malformed one, or drops
+	// the entries of an old deletion.
 	MinSaved int
 	// DryRun reports the plan, and neither writes nor commits anything.
 	DryRun bool

@@ -12,6 +12,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/filter"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
@@ -136,11 +137,24 @@ func newPlan(ctx context.Context, tbl *table.Table, o Options, only map[string]b
 
 	// Later rounds finish what the first has begun.
 	repairs := slices.ContainsFunc(small, func(m iceberg.ManifestFile) bool { return malformed[m.FilePath()] != "" })
-	if saved := p.saved(); only == nil && !repairs && saved < o.MinSaved {
+	if saved := p.saved(); only == nil && !repairs && saved < o.MinSaved && !slices.ContainsFunc(p.inputs(), listsOldDeletion(tbl)) {
 		p.groups = nil
 		p.waiting = saved
 	}
 	return p, nil
+}
+
+// listsOldDeletion returns a test for the manifests that list data files which a delete removed over a day ago. Such
+// an entry has the bounds of deleted rows, which routine erasure expects a merge to drop. The delay keeps the frequent
+// overwrites of a writer from causing a commit in every run.
+func listsOldDeletion(tbl *table.Table) func(iceberg.ManifestFile) bool {
+	return func(m iceberg.ManifestFile) bool {
+		if manifest.HasDeletes(m) || m.DeletedDataFiles() <= 0 {
+			return false
+		}
+		s := tbl.SnapshotByID(m.SnapshotID())
+		return s == nil || (history.MayDeleteRows(s) && time.Since(time.UnixMilli(s.TimestampMs)) > 24*time.Hour)
+	}
 }
 
 // groupManifests decides which of the candidates in small are merged, and returns one group per partition spec and

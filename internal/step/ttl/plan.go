@@ -69,7 +69,7 @@ type plan struct {
 	reader manifest.Reader
 	// deleted counts the deleted rows of each data file, as far as the entries of its delete files show them.
 	deleted map[manifest.PathHash]int64
-	// hasNewRows is true once a file that stays is known to have a live row. unread has the data manifests that were not read.
+	// hasNewRows is true once mayHaveNewRow holds for a file that stays. unread has the data manifests that were not read.
 	hasNewRows atomic.Bool
 	unread     []iceberg.ManifestFile
 }
@@ -143,7 +143,7 @@ func (p *plan) findOldFiles(ctx context.Context, manifests []iceberg.ManifestFil
 		values := df.Partition()
 		end, hasEnded := p.rule.hasEnded(df.SpecID(), values)
 		isContradicted := hasEnded && p.rule.isContradicted(df)
-		if (!hasEnded || isContradicted) && p.liveRows(df) > 0 {
+		if (!hasEnded || isContradicted) && p.mayHaveNewRow(df) {
 			p.hasNewRows.Store(true)
 		}
 		// Without its anchor, Iceberg Java can drop equality deletes that other partitions still need.
@@ -209,15 +209,21 @@ func (p *plan) findVectors(ctx context.Context, manifests []iceberg.ManifestFile
 	})
 }
 
-// removesLastRows reports whether the table has rows now, but none once all old files are removed. It reads further
-// manifests until it finds a row that stays.
+// mayHaveNewRow reports whether a file that stays may have a live row with a time that is not old.
+func (p *plan) mayHaveNewRow(df iceberg.DataFile) bool {
+	return p.liveRows(df) > 0 && p.rule.mayHaveNewTime(df)
+}
+
+// removesLastRows reports whether the table has no row that is new enough once all old files are removed. Rows without a
+// time and old rows that stay do not count, because they would hide a wrong policy. It reads further manifests until it
+// finds a new row.
 func (p *plan) removesLastRows(ctx context.Context) (bool, error) {
 	if p.old.rows == 0 || p.hasNewRows.Load() {
 		return false, nil
 	}
 	for _, m := range p.unread {
-		for e, err := range p.reader.PathsOnly().Entries(ctx, m) {
-			if err != nil || p.liveRows(e.DataFile()) > 0 {
+		for e, err := range p.reader.Entries(ctx, m) {
+			if err != nil || p.mayHaveNewRow(e.DataFile()) {
 				return false, err
 			}
 		}

@@ -82,24 +82,14 @@ type rule struct {
 // column has another type than a date or a timestamp, or if no partition spec divides it by time.
 func newRule(meta table.Metadata, column string, limit time.Time) (r rule, err error) {
 	if r.column, err = rowsort.FindColumn(meta.CurrentSchema(), column); err != nil {
-		return r, outcome.Usagef("ttl.column: %w", err)
+		return r, outcome.Usagef("ttl.column: %w; %s", err, columnAdvice(meta))
 	}
 
-	hasZone := false
-	switch r.column.Type.(type) {
-	case iceberg.DateType:
-		r.unit = days
-	case iceberg.TimestampType:
-		r.unit = micros
-	case iceberg.TimestampNsType:
-		r.unit = nanos
-	case iceberg.TimestampTzType:
-		r.unit, hasZone = micros, true
-	case iceberg.TimestampTzNsType:
-		r.unit, hasZone = nanos, true
-	default:
-		return r, outcome.Usagef("ttl.column: %s has type %s; choose a date or timestamp column", column, r.column.Type)
+	unit, hasZone, isTime := unitOf(r.column.Type)
+	if !isTime {
+		return r, outcome.Usagef("ttl.column: %s has type %s, not a date or a timestamp; %s", column, r.column.Type, columnAdvice(meta))
 	}
+	r.unit = unit
 	r.cutoff = limit.UTC().Truncate(time.Second)
 	if !hasZone {
 		r.cutoff = r.cutoff.Add(-zoneMargin)
@@ -114,10 +104,41 @@ func newRule(meta table.Metadata, column string, limit time.Time) (r rule, err e
 		}
 	}
 	if len(r.fields) == 0 {
-		return r, outcome.Usagef("ttl.column: the table is not partitioned by the hour, day, month, year or identity of %s; "+
-			"ttl removes only whole partitions, so delete old rows with a query engine", column)
+		return r, outcome.Usagef("ttl.column: the table is not partitioned by the hour, day, month, year or identity of %s; %s", column, columnAdvice(meta))
 	}
 	return r, nil
+}
+
+// columnAdvice names a column that the policy could use, or the alternative if there is none.
+func columnAdvice(meta table.Metadata) string {
+	schema, spec := meta.CurrentSchema(), meta.PartitionSpec()
+	for _, f := range spec.Fields() {
+		typ, _ := schema.FindTypeByID(f.SourceID())
+		_, _, isTimeColumn := unitOf(typ)
+		if _, isTimeField := (rule{}).periodOf(f.Transform); isTimeColumn && isTimeField {
+			name, _ := schema.FindColumnName(f.SourceID())
+			return "the table is partitioned by the time in " + name
+		}
+	}
+	return "ttl removes only whole partitions, so delete old rows with a query engine"
+}
+
+// unitOf returns the unit of a column's values, and whether they are instants. isTime is false for other types.
+func unitOf(typ iceberg.Type) (unit period, hasZone, isTime bool) {
+	switch typ.(type) {
+	case iceberg.DateType:
+		return days, false, true
+	case iceberg.TimestampType:
+		return micros, false, true
+	case iceberg.TimestampNsType:
+		return nanos, false, true
+	case iceberg.TimestampTzType:
+		return micros, true, true
+	case iceberg.TimestampTzNsType:
+		return nanos, true, true
+	default:
+		return 0, false, false
+	}
 }
 
 // periodOf returns the unit of a transform's result. isTime is false for other transforms, such as bucket and void.
@@ -159,6 +180,16 @@ func (r rule) mayHaveEnded(spec int32, lowest map[int]any) bool {
 	}
 	_, hasEnded := r.hasEnded(spec, lowest)
 	return hasEnded
+}
+
+// mayHaveNewTime reports whether a file that stays may have a time that is not old. It is false in the null partition, and for
+// a file of a spec without a time field whose bound is old.
+func (r rule) mayHaveNewTime(df iceberg.DataFile) bool {
+	if fields := r.fields[df.SpecID()]; fields != nil {
+		return df.Partition()[fields[0].id] != nil
+	}
+	_, bound := scalar.BoundsOf(df, r.column.ID)
+	return bound == nil || r.isContradicted(df)
 }
 
 // isContradicted reports whether the upper bound of a file admits a row that is not older than the cutoff. A faulty writer,

@@ -29,7 +29,7 @@ type Options struct {
 	// Now returns the current time. It is called once, after the first request to the object store.
 	Now func() time.Time
 
-	// KeepsLastRows makes the step fail instead of leaving the table without rows.
+	// KeepsLastRows makes the step fail instead of leaving the table without any row that is new enough.
 	KeepsLastRows bool
 	// Memory is the memory budget in bytes, a quarter of which holds the entries that one commit removes. 0 means 1 GiB.
 	Memory int64
@@ -131,9 +131,7 @@ func (s *step) replan(ctx context.Context, tbl *table.Table) error {
 	rep.Unpartitioned = p.unpartitioned
 	rep.Unwritable = p.unwritable
 	rep.Contradicted = p.contradicted
-	if !s.opts.DryRun {
-		rep.FilesLeft = p.old.files
-	}
+	rep.FilesLeft = min(rep.FilesLeft, p.old.files) // Only a commit leaves a backlog. A rejected plan is a failure.
 	return nil
 }
 
@@ -167,14 +165,14 @@ func (s *step) ruleOf(tbl *table.Table) (rule, error) {
 
 // admit returns an error unless s.plan may be committed to tbl. It returns the other branches that the commit moves.
 func (s *step) admit(ctx context.Context, tbl *table.Table) (branches []string, _ error) {
-	if s.opts.KeepsLastRows {
-		switch isLast, err := s.plan.removesLastRows(ctx); {
-		case err != nil:
-			return nil, err
-		case isLast:
-			return nil, fmt.Errorf("all %s are from before %s, and a run never empties a table; check ttl.column and ttl.older_than, "+
-				"or remove the rows with %s", textfmt.Count(s.plan.old.rows, "row"), s.plan.rule.cutoff.Format(time.RFC3339), s.committer.Command(result.StepTTL))
-		}
+	isLast, err := s.plan.removesLastRows(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.committer.Result.TTL.RemovesLastRows = isLast && !s.opts.KeepsLastRows
+	if isLast && s.opts.KeepsLastRows {
+		return nil, fmt.Errorf("no row has %s after %s, and a run never removes a table's last rows; check ttl.column, ttl.older_than and the table's writer, "+
+			"or remove the %s with %s", s.opts.Column, s.plan.rule.cutoff.Format(time.RFC3339), textfmt.Count(s.plan.old.rows, "row"), s.committer.Command(result.StepTTL))
 	}
 
 	// A published branch that stays behind can never be published again, and a backup that moves loses the rows. Only

@@ -145,6 +145,7 @@ func TestTTL_RejectsUnsuitableColumn(t *testing.T) {
 		_, err := f.Apply(maintenance.TTLOptions{})
 		require.ErrorIs(t, err, outcome.ErrUsage)
 		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, "partitioned by the time in ts")
 	}
 
 	f.YAML = ""
@@ -298,14 +299,14 @@ func TestTTL_LateDeleteIsNotLost(t *testing.T) {
 }
 
 func TestTTL_RunKeepsLastRows(t *testing.T) {
-	f := newEvents(t, steptest.Options{}, "3", 40, 50)
+	f := newEvents(t, steptest.Options{}, "3", null, 40, 50)
 	requireRunFails := func() {
 		t.Helper()
 		steps, err := f.Run(maintenance.CompactOptions{})
-		require.ErrorContains(t, err, "all 2 rows are from before")
+		require.ErrorContains(t, err, "or remove the 2 rows with")
 		require.ErrorContains(t, err, "compactor ttl ns.events")
 		require.Equal(t, outcome.Failed, steps[result.StepTTL].Status)
-		requireAges(t, f.Load(), 40, 50)
+		requireAges(t, f.Load(), null, 40, 50)
 	}
 	requireRunFails()
 
@@ -316,8 +317,8 @@ func TestTTL_RunKeepsLastRows(t *testing.T) {
 	}
 	requireRunFails()
 
-	drop(f)
-	requireAges(t, f.Load())
+	require.True(t, drop(f).TTL.RemovesLastRows)
+	requireAges(t, f.Load(), null)
 	_, err := f.Run(maintenance.CompactOptions{})
 	require.NoError(t, err)
 }
@@ -330,7 +331,7 @@ func TestTTL_RunKeepsLastRowsAfterConflict(t *testing.T) {
 		f.CommitUnchecked(slices.DeleteFunc(steptest.CurrentFiles(t, f.Load()), func(df iceberg.DataFile) bool { return df.Count() == 1 }))
 	}
 	_, err := f.Run(maintenance.CompactOptions{})
-	require.ErrorContains(t, err, "never empties")
+	require.ErrorContains(t, err, "never removes")
 	requireAges(t, f.Load(), 40)
 }
 
