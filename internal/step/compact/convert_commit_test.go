@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -78,7 +79,7 @@ func TestConversionCommit_IsNoChangeButAConflict(t *testing.T) {
 		require.NotContains(t, guard.Summary.Properties, "added-delete-files")
 		require.Equal(t, conversion.Summary.Properties["total-position-deletes"], guard.Summary.Properties["total-position-deletes"])
 
-		commits, err := inspect.NewHistory(t.Context(), f.Load())
+		commits, err := inspect.NewHistory(t.Context(), f.Load(), time.Time{})
 		require.NoError(t, err)
 		require.Len(t, commits.Commits, 1)
 		requireIntact(f, rows)

@@ -33,34 +33,42 @@ func TestTTL_RemovesWhatJavaDeletes(t *testing.T) {
 				seed++
 				t.Run(fmt.Sprintf("%s/%s/seed=%d", timeType, transform, seed), func(t *testing.T) {
 					others := slices.DeleteFunc(slices.Clone(transforms), func(other string) bool { return other == transform })
-					compareWithJava(t, java, seed, timeType, transform, others, isExact)
+					javaCase{seed, timeType, transform, others, isExact}.compare(t, java)
 				})
 			}
 		}
 	}
 }
 
-// compareWithJava drops the old partitions of a table whose spec has evolved to transform from one of others. Unless
-// isExact is true, the cutoff divides partitions, and the first spec lacks the column.
-func compareWithJava(t *testing.T, java *oracle.Java, seed int64, timeType, transform string, others []string, isExact bool) {
-	random := rand.New(rand.NewPCG(uint64(seed), 0))
-	version := 1 + int(seed%3)
-	if strings.HasSuffix(timeType, "_ns") {
+// javaCase is a table whose spec has evolved to transform from one of others. Unless isExact is true, the cutoff divides
+// partitions, and the first spec lacks the column.
+type javaCase struct {
+	seed                int64
+	timeType, transform string
+	others              []string
+	isExact             bool
+}
+
+// compare drops the table's old partitions, and compares the rows that stay with those that Java keeps.
+func (c javaCase) compare(t *testing.T, java *oracle.Java) {
+	random := rand.New(rand.NewPCG(uint64(c.seed), 0))
+	version := 1 + int(c.seed%3)
+	if strings.HasSuffix(c.timeType, "_ns") {
 		version = 3
 	}
 	f := steptest.New(t, steptest.Options{})
 	f.Ident = table.Identifier{"db", "t"}
 	f.YAML = "tables: [{match: db.t, ttl: {column: ts, older_than: 30d}}]"
-	events := java.CreateEvents(t, f.Dir, version, timeType, seed)
+	events := java.CreateEvents(t, f.Dir, version, c.timeType, c.seed)
 
 	cutoff := boundary
-	if !isExact {
+	if !c.isExact {
 		cutoff = boundary.Add([]time.Duration{time.Second, 30 * time.Minute, -10 * time.Hour, 30 * time.Hour, 45 * day}[random.IntN(5)])
 		events.Write()
 	}
-	events.PartitionBy(others[random.IntN(len(others))])
+	events.PartitionBy(c.others[random.IntN(len(c.others))])
 	events.Write()
-	events.PartitionBy(transform)
+	events.PartitionBy(c.transform)
 	events.Write()
 
 	// A writer without the claim commits first.
@@ -69,18 +77,18 @@ func compareWithJava(t *testing.T, java *oracle.Java, seed int64, timeType, tran
 		events.Write()
 	}
 	now := cutoff.Add(30 * day)
-	if !strings.Contains(timeType, "tz") {
+	if !strings.Contains(c.timeType, "tz") {
 		now = now.Add(12 * time.Hour)
 	}
 	rep, err := f.Apply(steptest.Tuned(maintenance.TTLOptions{}, func(o *ttl.Options) { o.Now = func() time.Time { return now } }))
 	require.NoError(t, err)
 	require.Equal(t, cutoff, rep.TTL.Cutoff)
 	require.Equal(t, 2, rep.Rounds[0].Attempts)
-	require.Equal(t, isExact, rep.TTL.Unpartitioned == 0)
+	require.Equal(t, c.isExact, rep.TTL.Unpartitioned == 0)
 
 	rows := events.Rows()
 	require.Subset(t, rows, events.SelectNewer(*rep.TTL.LastSnapshot, cutoff))
-	if isExact {
+	if c.isExact {
 		require.Equal(t, events.DeleteOlder(*rep.TTL.LastSnapshot, cutoff), rows)
 	}
 

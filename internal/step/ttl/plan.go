@@ -76,7 +76,7 @@ type plan struct {
 
 // newPlan plans the current snapshot of tbl, which has the given manifests. It reads only the manifests that may list
 // an old partition, and the delete manifests if there are any such.
-func newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule, limit roundLimit) (*plan, error) {
+func (s *step) newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule) (*plan, error) {
 	reader.Bounds = true
 	p := &plan{snapshotID: tbl.CurrentSnapshot().SnapshotID, rule: r, reader: reader, deleted: map[manifest.PathHash]int64{}}
 
@@ -105,7 +105,7 @@ func newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, mani
 
 	hasVectors, err := p.countDeletes(ctx, deletes)
 	if err == nil {
-		err = p.findOldFiles(ctx, candidates, specs, limit)
+		err = p.findOldFiles(ctx, candidates, specs, s.limit)
 	}
 	if err == nil && hasVectors && len(p.next) > 0 {
 		err = p.findVectors(ctx, deletes)

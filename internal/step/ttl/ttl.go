@@ -153,7 +153,7 @@ func (s *step) planOf(ctx context.Context, tbl *table.Table) (*plan, error) {
 	if p := s.plan; p != nil && p.snapshotID == head.SnapshotID && p.rule.column.Equals(r.column) {
 		return p, nil
 	}
-	return newPlan(ctx, tbl, reader, manifests, r, s.limit)
+	return s.newPlan(ctx, tbl, reader, manifests, r)
 }
 
 func (s *step) ruleOf(tbl *table.Table) (rule, error) {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
@@ -89,7 +90,7 @@ func TestSummaries_GuardIsNoCommitOfItsOwn(t *testing.T) {
 	tbl := createWithSummary(t, "0.7.0", "guard").Load()
 	require.True(t, history.PreservesRows(tbl.CurrentSnapshot().Summary))
 
-	h, err := inspect.NewHistory(t.Context(), tbl)
+	h, err := inspect.NewHistory(t.Context(), tbl, time.Time{})
 	require.NoError(t, err)
 	require.Equal(t, 1, h.Snapshots)
 	require.Empty(t, h.Commits)
