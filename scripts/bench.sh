@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the named benchmark, or lists the benchmarks. docs/performance.md has the methods, the settings and the results.
+# Runs the named benchmark, or lists the benchmarks. docs/performance.md has the methods and the results.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -18,6 +18,19 @@ Usage: make bench NAME=...
   claim     Bakery latency and throughput on 1 and 3 nodes
 
 Each benchmark updates its results in docs/results and docs/performance.md.
+suite, day, cores and fullsize read these variables. Lists are comma-separated, and an unknown name prints the choices.
+
+  BENCH_JOBS       The jobs of suite or cores. suite also has the groups compaction, real and commands
+  BENCH_TOOLS      The tools of suite
+  BENCH_SIZES      For suite, small or large; real data counts as large. For the others, a percentage of the input,
+                   which must be at least 10 for cores
+  BENCH_RUNS       The most runs of a tool in a job of suite (default: 3). A tool stops early after twice as many seconds
+  BENCH_COMPACTOR  The binary to measure, instead of a build of the checkout
+  BENCH_BASELINE   A binary or a Git revision that suite runs as the tool baseline. Its results are printed, but not saved
+  BENCH_PREPARE    If 1, only generate the inputs
+  BENCH_TIMEOUT    The time limit of a run, in seconds
+  BENCH_DIR        The parent of the directories tpch and scale, which cache the inputs for one benchmark at a time.
+                   Delete an input after changing its generator
 EOF
 }
 

@@ -76,6 +76,7 @@ func TestDemo_MatchesGuide(t *testing.T) {
 
 	varying := regexp.MustCompile(` +(file:\S+|[\d.]+ [KM]iB|\d{4}-\d\d-\d\d|\d[\d.m]*s)\b|\([\d.]+ [KM]iB\)`)
 	require.Equal(t, varying.ReplaceAllString(printed, " ..."), varying.ReplaceAllString(shown, " ..."))
+	require.Contains(t, shown, docBlocks(t, "README.md")[0].body)
 }
 
 // A demo does not modify a directory in which another demo is running.

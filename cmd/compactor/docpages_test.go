@@ -107,8 +107,8 @@ func TestDocBlocks(t *testing.T) {
 					t.Logf("%s is not run: %s", b.position(), reason)
 				}
 			case "python":
-				// See TestPyIceberg_WatermarkJob, TestPyIceberg_WritesBesideACompaction and TestPyIceberg_ReadsExpiredSnapshots.
-				isTested := slices.Contains([]string{lambdaSection, "Your own jobs", "Writers that replace files", "Read expired snapshots after a write"}, b.section)
+				// See TestPyIceberg_WatermarkJob, TestDuckDB_UpdateNeedsTheClaim, TestPyIceberg_WritesBesideACompaction and TestPyIceberg_ReadsExpiredSnapshots.
+				isTested := slices.Contains([]string{lambdaSection, "Your own jobs", "Use a PostgreSQL client", "Writers that replace files", "Read expired snapshots after a write"}, b.section)
 				require.True(t, isTested || b.skipReason(t) != "", "%s: no test runs this block; add `not-run: REASON`", b.position())
 			case "go":
 				examples, err := os.ReadFile("../../pkg/maintenance/example_test.go")

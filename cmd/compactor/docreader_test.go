@@ -21,6 +21,7 @@ import (
 const (
 	gettingStartedPage = "docs/getting-started.md"
 	schedulePage       = "docs/guides/schedule.md"
+	schedulersPage     = "docs/reference/schedulers.md"
 	coldFrontPage      = "docs/guides/coldfront.md"
 
 	lambdaSection = "AWS Lambda"
@@ -28,7 +29,7 @@ const (
 
 // readerPages returns the pages that a docReader follows.
 func readerPages() []string {
-	return []string{gettingStartedPage, schedulePage, coldFrontPage}
+	return []string{gettingStartedPage, schedulePage, schedulersPage, coldFrontPage}
 }
 
 // docReader is the machine of someone who has only what a page requires. It inherits no settings.
@@ -193,7 +194,7 @@ func (r *docReader) runSchedulers() {
 		}
 	})
 
-	dag := r.localize.Replace(sectionBlock(r.t, schedulePage, "Apache Airflow"))
+	dag := r.localize.Replace(sectionBlock(r.t, schedulersPage, "Apache Airflow"))
 	r.requireCompacts(func() { runJob(r.capture(`cwd="(.*)"`, dag), secrets, r.capture(`bash_command="(.*)",`, dag)) })
 
 	if _, err := exec.LookPath("python3"); err != nil {
@@ -202,7 +203,7 @@ func (r *docReader) runSchedulers() {
 	}
 	function := r.root + "/etc/compactor"
 	require.NoError(r.t, os.Symlink(r.docs.bin, function+"/bin"))
-	writeTextFile(r.t, function+"/lambda_function.py", sectionBlock(r.t, schedulePage, lambdaSection))
+	writeTextFile(r.t, function+"/lambda_function.py", sectionBlock(r.t, schedulersPage, lambdaSection))
 	r.requireCompacts(func() {
 		runJob(function, secrets, `python3 -c 'import types, lambda_function
 lambda_function.lambda_handler({}, types.SimpleNamespace(memory_limit_in_mb="1024", get_remaining_time_in_millis=lambda: 900000))'`)

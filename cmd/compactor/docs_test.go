@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,66 +63,109 @@ func exitCodeTable() string {
 
 // flagReference renders the global flags, followed by each command and its own flags.
 func flagReference() string {
-	app := newApp(cmdline.Env{})
 	var b strings.Builder
 	b.WriteString("### Global flags\n\nThese flags apply to all commands except `demo`, `completion`, `help` and `version`. `version` accepts `--output`.\n\n")
-	common := map[string]bool{}
-	for _, f := range cmdline.GlobalFlags() {
-		common[f.Names()[0]] = true
-	}
-	writeFlags(&b, cmdline.GlobalFlags(), nil)
+	writeFlags(&b, flagRows(cmdline.GlobalFlags(), nil))
+
+	commands := documentedCommands("compactor", newApp(cmdline.Env{}).Commands)
+	shared := sharedFlags(commands)
+	b.WriteString("\n### Shared flags\n\nEach command below names the shared flags that it accepts.\n\n")
+	writeFlags(&b, shared)
 
 	b.WriteString("\n### compactor without a command\n\nWithout a command, compactor accepts the same flags as ColdFront's compactor.\n\n")
-	writeFlags(&b, coldfront.Flags(), nil)
+	writeFlags(&b, flagRows(coldfront.Flags(), nil))
 
-	for _, c := range app.Commands {
-		writeCommand(&b, "compactor", c, common)
+	for _, c := range commands {
+		c.write(&b, shared)
 	}
 	return b.String()
 }
 
-func writeCommand(b *strings.Builder, parent string, c *cli.Command, common map[string]bool) {
-	if c.Hidden {
-		return
-	}
+type flagRow struct{ name, synopsis, description string }
 
-	name := parent + " " + c.Name
-	if c.Action != nil {
-		help := helpTextFor(strings.Fields(name)[1:]...)
-		fmt.Fprintf(b, "\n### %s\n\n%s.", name, help.summary)
-		if len(c.Aliases) > 0 {
-			fmt.Fprintf(b, " Alias: `%s`.", strings.Join(c.Aliases, "`, `"))
+// flagRows returns a row for each of flags, except for those with the name of a flag in skip.
+func flagRows(flags, skip []cli.Flag) []flagRow {
+	var rows []flagRow
+	for _, f := range flags {
+		name := f.Names()[0]
+		doc, ok := f.(cli.DocGenerationFlag)
+		if ok && name != "help" && !slices.ContainsFunc(skip, func(other cli.Flag) bool { return other.Names()[0] == name }) {
+			rows = append(rows, flagRow{name, flagSynopsis(doc), strings.ReplaceAll(flagDescription(doc), "|", `\|`)})
 		}
-		b.WriteString("\n\n```text" + strings.ReplaceAll("\n"+help.examples, "\n  ", "\n") + "\n```\n\n")
-		if help.description != "" {
-			b.WriteString(help.description + "\n\n")
-		}
-		writeFlags(b, c.Flags, common)
 	}
+	return rows
+}
 
-	for _, sub := range c.Subcommands {
-		writeCommand(b, name, sub, common)
+func writeFlags(b *strings.Builder, rows []flagRow) {
+	if len(rows) > 0 {
+		b.WriteString("| Flag | Description |\n|---|---|\n")
+	}
+	for _, row := range rows {
+		fmt.Fprintf(b, "| `%s` | %s |\n", row.synopsis, row.description)
 	}
 }
 
-func writeFlags(b *strings.Builder, flags []cli.Flag, skip map[string]bool) {
-	var rows []string
-	for _, f := range flags {
-		if skip[f.Names()[0]] || f.Names()[0] == "help" {
+type documentedCommand struct {
+	name    string
+	aliases []string
+	flags   []flagRow
+}
+
+func documentedCommands(parent string, commands []*cli.Command) []documentedCommand {
+	var out []documentedCommand
+	for _, c := range commands {
+		if c.Hidden {
 			continue
 		}
-		doc, ok := f.(cli.DocGenerationFlag)
-		if !ok {
-			continue
+		name := parent + " " + c.Name
+		if c.Action != nil {
+			out = append(out, documentedCommand{name, c.Aliases, flagRows(c.Flags, cmdline.GlobalFlags())})
 		}
-		usage := strings.ReplaceAll(flagDescription(doc), "|", `\|`)
-		rows = append(rows, fmt.Sprintf("| `%s` | %s |\n", flagSynopsis(doc), usage))
+		out = append(out, documentedCommands(name, c.Subcommands)...)
+	}
+	return out
+}
+
+// sharedFlags returns the rows that several commands have. If a flag has several meanings, only the first that repeats is shared.
+func sharedFlags(commands []documentedCommand) []flagRow {
+	var shared []flagRow
+	seen := map[flagRow]bool{}
+	for _, c := range commands {
+		for _, row := range c.flags {
+			if seen[row] && !slices.ContainsFunc(shared, func(other flagRow) bool { return other.name == row.name }) {
+				shared = append(shared, row)
+			}
+			seen[row] = true
+		}
+	}
+	slices.SortFunc(shared, func(a, b flagRow) int { return strings.Compare(a.name, b.name) })
+	return shared
+}
+
+func (c documentedCommand) write(b *strings.Builder, shared []flagRow) {
+	help := helpTextFor(strings.Fields(c.name)[1:]...)
+	fmt.Fprintf(b, "\n### %s\n\n%s.", c.name, help.summary)
+	if len(c.aliases) > 0 {
+		fmt.Fprintf(b, " Alias: `%s`.", strings.Join(c.aliases, "`, `"))
+	}
+	b.WriteString("\n\n```text" + strings.ReplaceAll("\n"+help.examples, "\n  ", "\n") + "\n```\n\n")
+	if help.description != "" {
+		b.WriteString(help.description + "\n\n")
 	}
 
-	if len(rows) == 0 {
-		return
+	var own []flagRow
+	var names []string
+	for _, row := range c.flags {
+		if slices.Contains(shared, row) {
+			names = append(names, "`--"+row.name+"`")
+		} else {
+			own = append(own, row)
+		}
 	}
-	b.WriteString("| Flag | Description |\n|---|---|\n" + strings.Join(rows, ""))
+	if len(names) > 0 {
+		fmt.Fprintf(b, "[Shared flags](#shared-flags): %s.\n\n", strings.Join(names, ", "))
+	}
+	writeFlags(b, own)
 }
 
 const metricsDoc = "../../docs/reference/metrics.md"

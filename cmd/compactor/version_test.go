@@ -16,7 +16,7 @@ func TestDocs_Version(t *testing.T) {
 
 	mention := regexp.MustCompile(`(?m)(compactor:|^version: |^appVersion: |current version is )\d+\.\d+\.\d+`)
 	for _, file := range []string{
-		"README.md", "docs/getting-started.md", "docs/guides/schedule.md",
+		"README.md", "docs/reference/installation.md", "docs/guides/schedule.md",
 		"configs/helm/compactor/Chart.yaml", "configs/kubernetes/cronjob.yaml", "configs/kubernetes/cronjob-check.yaml",
 	} {
 		content := readPage(t, file)

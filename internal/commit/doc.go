@@ -11,6 +11,10 @@
 // A hold is the time from one acquisition of the claim to its release. To stage a request is to write its
 // manifests and manifest list, and to build its updates and requirements, without sending anything.
 //
+// A follower is a published branch that points at the head of main. A commit to main that changes no rows moves its
+// followers too, so that they can be published again. A handover is a round that only stages its request, and leaves the
+// lock and the commit to the program that calls package rewrite.
+//
 // # Yielding
 //
 // A round yields to a waiting writer once it has held the claim for Config.MaxHold, or once its work has had to back

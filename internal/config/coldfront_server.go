@@ -7,7 +7,8 @@ import (
 )
 
 // ColdFrontServer holds the settings that ColdFront keeps in PostgreSQL.
-// See docs/adr/0026-coldfront-server-configuration.md.
+// Unless --dsn or ColdFront's command line asks for them, a configured catalog takes precedence, so that a stray PGHOST
+// never replaces it.
 type ColdFrontServer struct {
 	// Address names the server in messages.
 	Address string

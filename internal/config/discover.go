@@ -20,7 +20,8 @@ import (
 )
 
 // Discovery describes the configuration that Load found without being given its path.
-// See docs/adr/0015-configuration-discovery.md.
+// A discovered catalog is used as a whole or not at all, so that its credentials never go to another server. An ambiguous
+// choice is an error. The working directory is trusted, as it is by make.
 type Discovery struct {
 	// Sources describes the files and variables in use. It is empty if nothing was discovered.
 	Sources []string

@@ -20,6 +20,7 @@
 //   - An unresolved version is a metadata file of the table that is in storage, but not in the metadata log. It is
 //     either a failed commit or the current version of another catalog entry, so its files are kept.
 //   - A guest is another table of the catalog that stores files in a directory of this table.
+//   - A host is another table of the catalog in whose directory this table has files.
 //   - An importer is another table of the catalog that references data files of this table, as after add_files,
 //     or after it has written them here and moved out.
 //   - A root is a directory that orphan removal lists: the table's location, or one that the operator has added.

@@ -1,6 +1,7 @@
 // Package survivor finds the rows that lost deletes have missed, by following them through the history of a branch. A lost
-// delete is a position delete that a writer committed after its data file had been replaced. Package engine reads the
-// rows and writes the deletes. docs/adr/0036-late-deletes-are-rebased.md has the design.
+// delete is a position delete that a writer committed after its data file had been replaced. A survivor is a live row
+// that such a delete should have removed. Package engine reads the rows and writes the deletes.
+// docs/adr/0036-late-deletes-are-rebased.md has the design.
 package survivor
 
 import (
@@ -435,9 +436,11 @@ func (s *search) rejectUpdates(ctx context.Context, subset *snapshot.Subset, fro
 		return errUpdatedAgain(deleter)
 	}
 
-	// A lost update may have brought the row back. A snapshot that resolves lost deletes stands for earlier commits.
-	standsForEarlier := len(history.ResolvedDeletes(deleter)) > 0
-	if s.newestUpdate > deleter.SequenceNumber || (s.newestUpdate > 0 && standsForEarlier) {
+	// An update whose delete was lost has still inserted its new version of the row. If that update came after deleter, it
+	// has brought back a row that deleter had removed. If deleter only applies lost deletes, the writers' own deletes are
+	// older than its sequence number, so any such update may have come after them.
+	appliesEarlierDeletes := len(history.ResolvedDeletes(deleter)) > 0
+	if s.newestUpdate > deleter.SequenceNumber || (s.newestUpdate > 0 && appliesEarlierDeletes) {
 		return undecidablef("snapshot %d deleted a row that another commit may have updated, so the new version may be unwanted", deleter.SnapshotID)
 	}
 	return nil

@@ -12,13 +12,13 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// An external module can import the package as docs/guides/other-writers.md describes.
+// An external module can import the package as docs/reference/operations.md describes.
 func TestImportFromExternalModule(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	require.NoError(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "other-writers.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "operations.md"))
 	require.NoError(t, err)
 	dir := t.TempDir()
 	call := func(name string, args ...string) {

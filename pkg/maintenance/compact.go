@@ -154,8 +154,8 @@ func newCompactResult(s result.Step) CompactResult {
 }
 
 // Compact merges a table's small data files, applies deletes and merges delete files. Each round makes at most one
-// commit, after checking that the input rows minus the deleted rows equal the output rows. The replaced files remain
-// until their snapshots expire.
+// commit. Before it does, a second reader compares every value of the new files with the old files, minus the deleted
+// rows, and checks the statistics and indexes of the new files. The replaced files remain until their snapshots expire.
 //
 // The error wraps ErrPartial if some files were skipped or failed, and ErrSkipped if all were skipped.
 func (m *Maintainer) Compact(ctx context.Context, ident table.Identifier, o CompactOptions) (CompactResult, error) {

@@ -9,7 +9,8 @@
 //
 // In this package, a version is one metadata file of a table, and an entry is a table's registration in a catalog,
 // which points to the current version. A version is unlogged if it is in storage, but is neither the current version
-// nor in its metadata log.
+// nor in its metadata log. A guest is another table that stores files in a directory of this table. A host is another
+// table in whose directory this table has files.
 //
 // [Checker.Check] examines storage, and [Checker.Search] the catalog. The rules are in
 // docs/adr/0013-shared-tables-are-detected-before-deleting.md.

@@ -4,6 +4,8 @@
 // compaction leaves alone.
 // docs/adr/0012-expiration-protects-streams-and-readers.md explains the rules.
 //
+// A carrier is an empty snapshot that repeats a writer's bookmarks, so that their own snapshots can expire.
+//
 // A maximum age is how long after its last commit a writer retains snapshots. Zero means [DefaultMaxAge],
 // and a negative value disables all protection.
 package streams

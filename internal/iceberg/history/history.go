@@ -1,5 +1,7 @@
 // Package history reads what table metadata says about a table's snapshots: their ancestry, who wrote
 // them, and which of them changed rows. It performs no I/O. [Ancestry] is the only walk along parents.
+//
+// A follower is a published branch that points at the head of main, and that moves with main if a commit changes no rows.
 package history
 
 import (

@@ -3,6 +3,7 @@ package audit
 import (
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/zeebo/xxh3"
 )
@@ -93,7 +94,8 @@ func (h *rowHasher) matchCopied(f *File, g *rowGroup) {
 // isCopyOf reports whether the chunk of an output has the bytes of source, and metadata that gives them the same
 // meaning. copies are the ranges that were copied into the output, in order.
 func (c *copiedChunk) isCopyOf(source *copiedChunk, copies []Copy) bool {
-	i, _ := slices.BinarySearchFunc(copies, c.start, func(c Copy, at int64) int { return 1 - 2*int(integerOf(c.At+c.Length <= at)) })
+	// Only the first range that ends after the start of the chunk can contain the chunk.
+	i := sort.Search(len(copies), func(i int) bool { return copies[i].At+copies[i].Length > c.start })
 	if i == len(copies) {
 		return false
 	}

@@ -1,11 +1,13 @@
 // Package expire is the step that removes old snapshots and refs from a table's metadata, and then has
 // package gc delete the files that only those snapshots referenced.
 //
-// The order of effects is: commit empty snapshots that repeat the expiring bookmarks of other writers, acquire the
-// claim, load, plan, record the intent, commit, release the claim, verify that no concurrently created ref was
-// lost, load, delete, purge the trash. A long history takes several commits before the delete. A crash before the
-// commit expires nothing. A crash after it leaves unreachable files, which the next run finds through the record. No
-// file is deleted if the commit outcome is unknown or a ref was lost.
+// A carrier is an empty snapshot that repeats the expiring bookmarks of another writer; see package bookmark.
+//
+// The order of effects is: commit the carriers, acquire the claim, load, plan, record the intent, commit, release the
+// claim, verify that no concurrently created ref was lost, load, delete, purge the trash. A long history takes
+// several commits before the delete. A crash before the commit expires nothing. A crash after it leaves unreachable
+// files, which the next run finds through the record. No file is deleted if the commit outcome is unknown or a ref was
+// lost.
 package expire
 
 import (

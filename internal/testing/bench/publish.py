@@ -33,7 +33,7 @@ def main(name: str) -> None:
     if not lines:
         return
 
-    rows = [[cell.strip(" `") for cell in line[1:-1].split("|")] for line in lines if not line.startswith("|---")]
+    rows = [[cell.replace("`", "").strip() for cell in line[1:-1].split("|")] for line in lines if not line.startswith("|---")]
     with results_file(name).open("w") as file:
         csv.writer(file, lineterminator="\n").writerows(rows)
     replace_block(name, summarize_memory(rows[1:]) if name == "memory" else "\n".join(lines))

@@ -164,7 +164,7 @@ func TestSchedules_AgreeOnRetention(t *testing.T) {
 		require.NotContains(t, content, "EXPIRE_OLDER_THAN=", "the variable would override tables entries")
 	}
 
-	rendered, err := render(t, "compactor", guideValues(t, "schedule.md"))
+	rendered, err := render(t, "compactor", guideValues(t, "reference/schedulers.md"))
 	require.NoError(t, err)
 	var want struct{ Defaults any }
 	require.NoError(t, yaml.Unmarshal([]byte(retention), &want))

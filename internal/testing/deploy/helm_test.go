@@ -264,7 +264,7 @@ func TestChart_RejectsLongName(t *testing.T) {
 func TestChart_GuideShardsOwnTheirCompaction(t *testing.T) {
 	const config = "config: {catalog: {type: rest, uri: 'https://lake.example', warehouse: lake}, claim: {mode: none}, " + retention +
 		", tables: [{match: '*', compact: {enabled: true}}]}\n"
-	all, err := render(t, "compactor", config+guideValues(t, "distributed.md"))
+	all, err := render(t, "compactor", config+guideValues(t, "guides/distributed.md"))
 	require.NoError(t, err)
 
 	var names []string
@@ -280,7 +280,7 @@ func TestChart_GuideShardsOwnTheirCompaction(t *testing.T) {
 // guideValues returns the first YAML block of a guide.
 func guideValues(t *testing.T, page string) string {
 	t.Helper()
-	return regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(readFile(t, "docs/guides/"+page))[1]
+	return regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(readFile(t, "docs/"+page))[1]
 }
 
 func TestChart_RejectsSecrets(t *testing.T) {

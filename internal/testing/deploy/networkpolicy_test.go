@@ -54,7 +54,7 @@ func TestNetworkPolicy_CustomRules(t *testing.T) {
 }
 
 func TestNetworkPolicy_GuideAllowsDefaultServices(t *testing.T) {
-	all, err := render(t, "compactor", guideValues(t, "schedule.md"))
+	all, err := render(t, "compactor", guideValues(t, "reference/schedulers.md"))
 	require.NoError(t, err)
 	for _, port := range []string{"443", "5432", "8181", "9000", "9083", "9091"} {
 		require.True(t, allowsEgress(all, "192.0.2.1:"+port), port)

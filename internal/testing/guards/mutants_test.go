@@ -46,7 +46,15 @@ const (
 	defaultSample = 100
 )
 
-// setting returns the value of the environment variable MUTANTS_name.
+// setting returns the value of the environment variable MUTANTS_name. The names are:
+//
+//   - SAMPLE is the number of mutants. With FILES or AGAIN, the default is all of them.
+//   - SEED selects the sample, which is the same while the source is unchanged. By default, it is random and printed.
+//   - FILES has the patterns of the files to mutate, separated by spaces.
+//   - PACKAGES has the packages whose tests may kill a mutant, separated by spaces.
+//   - TAGS has build tags for those tests. The tag interop adds the integration tier, and needs its dependencies.
+//   - BUDGET is how long to test one mutant before it counts as a survivor. Fast tests of its own package run first.
+//   - AGAIN is a file with earlier output. Only the survivors in that file are tested.
 func setting(name, fallback string) string { return cmp.Or(os.Getenv("MUTANTS_"+name), fallback) }
 
 // mutation is a mutant, together with the source that it changes.
@@ -70,7 +78,10 @@ type test struct {
 }
 
 // TestMutants replaces conditions with constants, one at a time, and reports the mutants that no test notices.
-// A survivor is not a failure, because a person has to judge whether it could do harm.
+// A survivor is not a failure, because a person has to judge whether it could do harm. About a third of the
+// mutants change only a message, a count or the speed, and a list of those would go stale with every edited condition.
+//
+// All mutants of a package are compiled into one test binary. Existing tools link one for each, which would take days.
 func TestMutants(t *testing.T) {
 	budget, err := time.ParseDuration(setting("BUDGET", defaultBudget))
 	require.NoError(t, err, "MUTANTS_BUDGET")

@@ -4,8 +4,6 @@ package interop
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,11 +14,7 @@ func TestPyIceberg_WritesBesideACompaction(t *testing.T) {
 	const february = `pa.table({"id": [100], "month": [2], "s": ["new"]})`
 	const moveToFebruary = `table, rows = stale, pa.table({"id": [1], "month": [2], "s": ["new"]})` + "\n"
 
-	guide, err := os.ReadFile("../../../docs/guides/other-writers.md")
-	require.NoError(t, err)
-	example := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(guide)
-	require.NotNil(t, example)
-	retry := "from pyiceberg.exceptions import ValidationException\n" + string(example[1])
+	retry := "from pyiceberg.exceptions import ValidationException\n" + pythonExample(t, "other-writers.md", "Writers that replace files")
 
 	for name, test := range map[string]struct {
 		deleteFirst, write string

@@ -4,8 +4,6 @@ package interop
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -28,10 +26,7 @@ for i in range(6):
 
 // The job is the example of the streaming guide. It reads only the current snapshot.
 func TestPyIceberg_WatermarkJob(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/guides/streaming-writers.md")
-	require.NoError(t, err)
-	job := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(guide)
-	require.NotNil(t, job)
+	job := pythonExample(t, "streaming-writers.md", "Your own jobs")
 
 	h := newHarness(t)
 	for _, name := range []string{"protected", "unprotected"} {
@@ -42,11 +37,11 @@ if name.endswith(".protected"):
     protect_watermark(catalog.load_table(name))
 for last in range(200, 1201, 200):
     load_new_rows(catalog.load_table(name), pa.table({"id": range(1, last + 1)}))
-`, job[1], h.table(name)))
+`, job, h.table(name)))
 
 		h.mustRun(name, "run")
 		h.run(python, fmt.Sprintf(`%s
-load_new_rows(catalog.load_table(%q), pa.table({"id": range(1, 1301)}))`, job[1], h.table(name)))
+load_new_rows(catalog.load_table(%q), pa.table({"id": range(1, 1301)}))`, job, h.table(name)))
 		h.requireRowCount(name, 1300)
 	}
 }

@@ -4,7 +4,6 @@ package interop
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,10 +13,7 @@ import (
 
 // The example of the recovery guide reads every expired snapshot, although the table was written to since.
 func TestPyIceberg_ReadsExpiredSnapshots(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/guides/recovery.md")
-	require.NoError(t, err)
-	example := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(guide)
-	require.NotNil(t, example)
+	example := pythonExample(t, "recovery.md", "Read expired snapshots after a write")
 
 	h := newHarness(t)
 	h.run(python, fmt.Sprintf(`
@@ -34,7 +30,7 @@ written.delete("id = 1")`, h.table("t")))
 	require.NotNil(t, file, "%s", report)
 
 	source := strings.NewReplacer("METADATA_FILE", string(file[1]), "print(snapshot.snapshot_id, rows.num_rows)",
-		`result.append(sorted(rows["id"].to_pylist()))`).Replace(string(example[1]))
+		`result.append(sorted(rows["id"].to_pylist()))`).Replace(example)
 	var rows [][]int
 	require.NoError(t, python.eval(t, "result = []\n"+source, &rows))
 	require.Equal(t, [][]int{{1}, {1, 2}, {2}}, rows)

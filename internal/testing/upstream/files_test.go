@@ -40,6 +40,7 @@ func readEdited(t *testing.T, from, to string) ([]iceberg.ManifestEntry, error) 
 	return iceberg.ReadManifest(m, bytes.NewReader(bytes.ReplaceAll(content, []byte(from), []byte(to))), true)
 }
 
+// Workaround: our own manifest writer (docs/adr/0001-guarded-commit-outside-the-library.md).
 func TestManifest_OmitsEmptyBounds(t *testing.T) {
 	spec := iceberg.NewPartitionSpec(iceberg.PartitionField{SourceIDs: []int{2}, FieldID: 1000, Name: "s", Transform: iceberg.IdentityTransform{}})
 	tbl := localtable.New(t, localtable.IDStringSchema, spec, nil).AppendJSON(`{"s":""}`)
@@ -48,27 +49,32 @@ func TestManifest_OmitsEmptyBounds(t *testing.T) {
 	require.Nil(t, manifests[0].Partitions()[0].LowerBound)
 }
 
+// Workaround: the manifest writer of package manifest.
 func TestManifest_OmitsScaleZero(t *testing.T) {
 	_, content := writeManifest(t, 2, iceberg.DecimalTypeOf(9, 0), iceberg.Decimal{Val: decimal128.FromI64(1)})
 	require.Contains(t, string(content), `"precision"`)
 	require.NotContains(t, string(content), `"scale"`)
 }
 
+// Workaround: manifest.NormalizeNames.
 func TestManifest_RejectsNonASCIINames(t *testing.T) {
 	_, err := readEdited(t, "groesse", "größe")
 	require.ErrorContains(t, err, "größe")
 }
 
+// Workaround: manifest.NormalizeNames.
 func TestManifest_ResolvesFieldsByName(t *testing.T) {
 	_, err := readEdited(t, "record_count", "recordsCount")
 	require.ErrorContains(t, err, "missing field")
 }
 
+// Workaround: manifest.Reader.normalize.
 func TestManifest_RequiresContentHeader(t *testing.T) {
 	_, err := readEdited(t, "content\x08data", "ignored\x08data")
 	require.ErrorContains(t, err, "content")
 }
 
+// Workaround: manifest.readSpecID.
 func TestManifest_WithoutListGetsSpecZero(t *testing.T) {
 	_, content := writeManifest(t, 1, iceberg.PrimitiveTypes.String, "a")
 	path := t.TempDir() + "/m.avro"
@@ -83,6 +89,7 @@ type lowercaseFormat struct{ iceberg.DataFile }
 
 func (lowercaseFormat) FileFormat() iceberg.FileFormat { return "puffin" }
 
+// Workaround: manifest.Canonical.
 func TestManifest_FormatIsCaseSensitive(t *testing.T) {
 	file, err := iceberg.NewDataFileBuilder(*iceberg.UnpartitionedSpec, iceberg.EntryContentPosDeletes, "p", iceberg.PuffinFile, nil, nil, nil, 1, 1)
 	require.NoError(t, err)
@@ -90,12 +97,14 @@ func TestManifest_FormatIsCaseSensitive(t *testing.T) {
 	require.False(t, table.IsDeletionVector(lowercaseFormat{file.Build()}))
 }
 
+// Workaround: store, rewrite.localFiles.
 func TestLocalFS_UnescapesPaths(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, iceio.LocalFS{}.WriteFile("file://"+dir+"/a%20b", nil))
 	require.FileExists(t, dir+"/a b")
 }
 
+// Workaround: our own commits (docs/adr/0001-guarded-commit-outside-the-library.md).
 func TestTransaction_AddsNameMapping(t *testing.T) {
 	e := localtable.New(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
 	require.NotContains(t, e.AppendSeries(0, 1).Properties(), table.DefaultNameMappingKey)

@@ -1,12 +1,18 @@
 // Package upstream_test reproduces the defects of iceberg-go that compactor works around. A test fails once its
-// defect is fixed. docs/internals/architecture.md names the code that can then be removed.
+// defect is fixed. Then remove the test, and the workaround that its comment names unless that has another reason.
+//
+// These defects have no test:
+//
+//   - Every HTTP 404 is reported as a missing table or namespace: rest.checkNotFound.
+//   - A registration cannot overwrite: rest.addOverwrite.
+//   - Hive commits rely on the lock alone, and the client has no timeouts: our own client
+//     (docs/adr/0017-hive-commits-lock-and-compare.md).
+//   - Credentials in a table's config are not renewed: catalog/fileio.go.
+//   - Geospatial columns are read only with an Arrow schema: datafile.GeospatialMetadata.
 package upstream_test
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -38,16 +44,19 @@ func marshal(t *testing.T, v any) string {
 	return string(encoded)
 }
 
+// Workaround: metadatajson.Patch.
 func TestMetadata_DropsUnknownFields(t *testing.T) {
 	require.NotContains(t, marshal(t, parse(t, document)), "vendor")
 }
 
+// Workaround: metadatajson.ResolveDefaults, MarshalSchema.
 func TestMetadata_ChangesDefaults(t *testing.T) {
 	schema := marshal(t, parse(t, document).CurrentSchema())
 	require.Contains(t, schema, "9007199254740992")
 	require.NotContains(t, schema, "1.0")
 }
 
+// Workaround: metastore.reuseTimestamp, manifest.truncatedLogs.
 func TestMetadata_RejectsSlowClock(t *testing.T) {
 	future := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
 	base := parse(t, strings.Replace(document, "1700000000000", future, 1))
@@ -55,6 +64,7 @@ func TestMetadata_RejectsSlowClock(t *testing.T) {
 	require.ErrorIs(t, err, table.ErrInvalidMetadata)
 }
 
+// Workaround: catalog.ExplainUnsupported.
 func TestMetadata_NewerVersionLooksCorrupt(t *testing.T) {
 	for _, document := range []string{`{"format-version":99}`, `{}`} {
 		_, err := table.ParseMetadataString(document)
@@ -62,45 +72,33 @@ func TestMetadata_NewerVersionLooksCorrupt(t *testing.T) {
 	}
 }
 
+// Workaround: catalog.ExplainUnsupported.
 func TestMetadata_RejectsSourceIDZero(t *testing.T) {
 	err := new(iceberg.PartitionField).UnmarshalJSON([]byte(`{"source-id":0,"field-id":1000,"name":"p","transform":"identity"}`))
 	require.ErrorContains(t, err, "must be positive")
 }
 
+// Workaround: metadatajson.Parse, StripResponse.
 func TestMetadata_RejectsFieldsOfLaterVersions(t *testing.T) {
 	_, err := table.ParseMetadataString(strings.Replace(document, `"format-version":3`, `"format-version":2`, 1))
 	require.ErrorContains(t, err, "next-row-id")
 }
 
+// Workaround: commit/statistics.go.
 func TestMetadata_WritesNullBlobProperties(t *testing.T) {
 	require.Contains(t, marshal(t, table.BlobMetadata{}), `"properties":null`)
 }
 
+// Workaround: metastore.OutcomeOf.
 func TestRequirement_HasNoErrorType(t *testing.T) {
 	err := table.AssertCurrentSchemaID(7).Validate(parse(t, document))
 	require.ErrorContains(t, err, "Requirement failed")
 	require.NotErrorIs(t, err, table.ErrCommitFailed)
 }
 
+// Workaround: property.DataLocation, property.MetadataLocation, demo.Fill.
 func TestLocation_IsEscaped(t *testing.T) {
 	locations, err := table.LoadLocationProvider("s3://b/a b", nil)
 	require.NoError(t, err)
 	require.Equal(t, "s3://b/a%20b/data/f", locations.NewDataLocation("f"))
-}
-
-func TestDocs_ListEveryTest(t *testing.T) {
-	find := func(glob, pattern string) (names []string) {
-		paths, err := filepath.Glob(glob)
-		require.NoError(t, err)
-		for _, path := range paths {
-			content, err := os.ReadFile(path)
-			require.NoError(t, err)
-			for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(content), -1) {
-				names = append(names, match[1])
-			}
-		}
-		return names
-	}
-	listed := find("../../../docs/internals/architecture.md", "\\| `(Test\\w+)` \\|")
-	require.ElementsMatch(t, find("*_test.go", `func (Test\w+)`), append(listed, t.Name()))
 }

@@ -49,6 +49,7 @@ func openREST(t *testing.T) (*rest.Catalog, *recorder) {
 	return cat, sent
 }
 
+// Workaround: rest.escapeIdentifier, fixRequest.
 func TestREST_DoesNotEscapeTableNames(t *testing.T) {
 	cat, sent := openREST(t)
 	_, err := cat.LoadTable(t.Context(), table.Identifier{"db", "a%20b+c"})
@@ -56,12 +57,14 @@ func TestREST_DoesNotEscapeTableNames(t *testing.T) {
 	require.Equal(t, "/v1/namespaces/db/tables/a%20b+c", sent.request.URL.EscapedPath())
 }
 
+// Workaround: rest.escapeIdentifier; sql does not validate names.
 func TestREST_ReportsUnusualNamesAsMissing(t *testing.T) {
 	cat, _ := openREST(t)
 	_, err := cat.LoadTable(t.Context(), table.Identifier{"in/out", "t"})
 	require.ErrorIs(t, err, catalog.ErrNoSuchTable)
 }
 
+// Workaround: rest.fixRequest.
 func TestREST_SendsNullLists(t *testing.T) {
 	cat, sent := openREST(t)
 	_, _, err := cat.CommitTable(t.Context(), table.Identifier{"db", "t"}, nil, nil)
@@ -69,11 +72,13 @@ func TestREST_SendsNullLists(t *testing.T) {
 	require.Contains(t, string(sent.body), `"requirements":null`)
 }
 
+// Workaround: catalog/rest/delegation.go.
 func TestREST_AlwaysAsksForCredentials(t *testing.T) {
 	_, sent := openREST(t)
 	require.Equal(t, "vended-credentials", sent.request.Header.Get("X-Iceberg-Access-Delegation"))
 }
 
+// Workaround: catalog/rest/rest.go.
 func TestREST_ListsInSmallPages(t *testing.T) {
 	cat, sent := openREST(t)
 	for _, err := range cat.ListTables(t.Context(), table.Identifier{"db"}) {
@@ -82,6 +87,7 @@ func TestREST_ListsInSmallPages(t *testing.T) {
 	require.Equal(t, "20", sent.request.URL.Query().Get("pageSize"))
 }
 
+// Workaround: catalog/rest/token.go.
 func TestREST_LosesTypeOfTokenError(t *testing.T) {
 	sent := &recorder{err: io.ErrClosedPipe}
 	_, err := rest.NewCatalog(t.Context(), "test", "http://catalog", rest.WithCustomTransport(sent), rest.WithCredential("id:secret"))
@@ -89,6 +95,7 @@ func TestREST_LosesTypeOfTokenError(t *testing.T) {
 	require.NotErrorIs(t, err, sent.err)
 }
 
+// Workaround: catalog/rest/token.go, which also replaces rejected tokens.
 func TestREST_FetchesTokenAfterCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -99,6 +106,7 @@ func TestREST_FetchesTokenAfterCancellation(t *testing.T) {
 	require.False(t, sent.wasCanceled)
 }
 
+// Workaround: our own FileIO (docs/adr/0011-table-metadata-is-untrusted.md).
 func TestREST_ConfiguresFileIOFromTable(t *testing.T) {
 	var endpoint string
 	iceio.Register("probe", func(_ context.Context, _ *url.URL, props map[string]string) (iceio.IO, error) {
