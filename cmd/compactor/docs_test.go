@@ -3,6 +3,7 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -67,16 +68,12 @@ func flagReference() string {
 	b.WriteString("### Global flags\n\nThese flags apply to all commands except `demo`, `completion`, `help` and `version`. `version` accepts `--output`.\n\n")
 	writeFlags(&b, flagRows(cmdline.GlobalFlags(), nil))
 
-	commands := documentedCommands("compactor", newApp(cmdline.Env{}).Commands)
-	shared := sharedFlags(commands)
-	b.WriteString("\n### Shared flags\n\nEach command below names the shared flags that it accepts.\n\n")
-	writeFlags(&b, shared)
-
 	b.WriteString("\n### compactor without a command\n\nWithout a command, compactor accepts the same flags as ColdFront's compactor.\n\n")
 	writeFlags(&b, flagRows(coldfront.Flags(), nil))
 
-	for _, c := range commands {
-		c.write(&b, shared)
+	describedIn := map[flagRow]string{}
+	for _, c := range newApp(cmdline.Env{}).Commands {
+		writeCommand(&b, "compactor", c, describedIn)
 	}
 	return b.String()
 }
@@ -105,67 +102,44 @@ func writeFlags(b *strings.Builder, rows []flagRow) {
 	}
 }
 
-type documentedCommand struct {
-	name    string
-	aliases []string
-	flags   []flagRow
-}
-
-func documentedCommands(parent string, commands []*cli.Command) []documentedCommand {
-	var out []documentedCommand
-	for _, c := range commands {
-		if c.Hidden {
-			continue
-		}
-		name := parent + " " + c.Name
-		if c.Action != nil {
-			out = append(out, documentedCommand{name, c.Aliases, flagRows(c.Flags, cmdline.GlobalFlags())})
-		}
-		out = append(out, documentedCommands(name, c.Subcommands)...)
+// writeCommand describes c and its subcommands. A flag that an earlier command has with the same meaning gets only a link.
+func writeCommand(b *strings.Builder, parent string, c *cli.Command, describedIn map[flagRow]string) {
+	if c.Hidden {
+		return
 	}
-	return out
-}
 
-// sharedFlags returns the rows that several commands have. If a flag has several meanings, only the first that repeats is shared.
-func sharedFlags(commands []documentedCommand) []flagRow {
-	var shared []flagRow
-	seen := map[flagRow]bool{}
-	for _, c := range commands {
-		for _, row := range c.flags {
-			if seen[row] && !slices.ContainsFunc(shared, func(other flagRow) bool { return other.name == row.name }) {
-				shared = append(shared, row)
+	name := parent + " " + c.Name
+	if c.Action != nil {
+		help := helpTextFor(strings.Fields(name)[1:]...)
+		fmt.Fprintf(b, "\n### %s\n\n%s.", name, help.summary)
+		if len(c.Aliases) > 0 {
+			fmt.Fprintf(b, " Alias: `%s`.", strings.Join(c.Aliases, "`, `"))
+		}
+		b.WriteString("\n\n```text" + strings.ReplaceAll("\n"+help.examples, "\n  ", "\n") + "\n```\n\n")
+		if help.description != "" {
+			b.WriteString(help.description + "\n\n")
+		}
+
+		var own []flagRow
+		repeated := map[string][]string{}
+		for _, row := range flagRows(c.Flags, cmdline.GlobalFlags()) {
+			if first, ok := describedIn[row]; ok {
+				repeated[first] = append(repeated[first], "--"+row.name)
+				continue
 			}
-			seen[row] = true
-		}
-	}
-	slices.SortFunc(shared, func(a, b flagRow) int { return strings.Compare(a.name, b.name) })
-	return shared
-}
-
-func (c documentedCommand) write(b *strings.Builder, shared []flagRow) {
-	help := helpTextFor(strings.Fields(c.name)[1:]...)
-	fmt.Fprintf(b, "\n### %s\n\n%s.", c.name, help.summary)
-	if len(c.aliases) > 0 {
-		fmt.Fprintf(b, " Alias: `%s`.", strings.Join(c.aliases, "`, `"))
-	}
-	b.WriteString("\n\n```text" + strings.ReplaceAll("\n"+help.examples, "\n  ", "\n") + "\n```\n\n")
-	if help.description != "" {
-		b.WriteString(help.description + "\n\n")
-	}
-
-	var own []flagRow
-	var names []string
-	for _, row := range c.flags {
-		if slices.Contains(shared, row) {
-			names = append(names, "`--"+row.name+"`")
-		} else {
+			describedIn[row] = name
 			own = append(own, row)
 		}
+		for _, first := range slices.Sorted(maps.Keys(repeated)) {
+			link := fmt.Sprintf("[`%s`](#%s)", strings.TrimPrefix(first, "compactor "), strings.ReplaceAll(first, " ", "-"))
+			own = append(own, flagRow{synopsis: strings.Join(repeated[first], "`, `"), description: "as for " + link})
+		}
+		writeFlags(b, own)
 	}
-	if len(names) > 0 {
-		fmt.Fprintf(b, "[Shared flags](#shared-flags): %s.\n\n", strings.Join(names, ", "))
+
+	for _, sub := range c.Subcommands {
+		writeCommand(b, name, sub, describedIn)
 	}
-	writeFlags(b, own)
 }
 
 const metricsDoc = "../../docs/reference/metrics.md"
