@@ -28,7 +28,7 @@ rattler_version=0.30.2
 golangci_version=v2.16.0
 gotestsum_version=v1.13.0
 actionlint_version=v1.7.12
-ruff_version=0.17.8
+ruff_version=0.17.9
 mypy_version=2.5.0
 # Release tools.
 cyclonedx_version=v1.10.0
