@@ -265,7 +265,7 @@ func TestDoctor_EmbeddedCatalog(t *testing.T) {
 
 	rep, r = f.doctor("--claim-mode", "none")
 	require.Equal(t, 3, r.code, r.stdout)
-	require.Contains(t, rep.findings(), "claim: mode none: warning")
+	require.Contains(t, rep.findings(), "configuration: setting: warning", "the mode disables a configured claim")
 
 	empty, _ := newEmbeddedCatalog(t)
 	f.config = empty

@@ -298,7 +298,8 @@ func (m *merger) collectWarnings() {
 	uriIsInNativeFile := c.origins[keyCatalogURI].Kind == FromFile && m.inherited == nil
 	warnIf(uriIsInNativeFile && uriPassword.MatchString(string(c.Catalog.URI)), keyCatalogURI,
 		"contains a password; keep the file private, or use PGPASSWORD or "+envName(keyCatalogURI))
-	warnIf(c.Claim.Mode == modeNone && !c.claimUnconfigured, keyClaimMode, "locking is disabled, so concurrent commits may conflict")
+	hasClaimBackend := c.Claim.Postgres != "" || c.Claim.Dir != ""
+	warnIf(c.Claim.Mode == modeNone && hasClaimBackend, keyClaimMode, "locking is disabled, so concurrent commits may conflict")
 
 	for _, r := range warnings {
 		c.Warnings = append(c.Warnings, r.String())

@@ -335,7 +335,8 @@ func TestValidateClaim(t *testing.T) {
 	c.Claim = Claim{Mode: "none"}
 	require.NoError(t, c.ValidateClaim())
 
-	none := mustLoad(t, yamlSource(minimalYAML+"claim: {mode: none}\n"))
+	require.Empty(t, mustLoad(t, yamlSource(minimalYAML+"claim: {mode: none}\n")).Warnings, "writers that retry need no claim")
+	none := mustLoad(t, yamlSource(minimalYAML+"claim: {mode: none, postgres: host=db}\n"))
 	require.Len(t, none.Warnings, 1)
 	assert.Contains(t, none.Warnings[0], "locking is disabled")
 }

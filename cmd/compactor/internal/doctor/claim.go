@@ -61,9 +61,7 @@ func (d *doctor) reportMode(configured, got claim.Mode) {
 	}
 	switch got {
 	case claim.ModeNone:
-		d.add(componentClaim, "mode none", Warning, "claims are disabled: compactor's commits may conflict with those of other writers",
-			"set claim.mode to the mode that the other writers use")
-		return
+		message = "claims are disabled, so other writers must retry after a conflict"
 	case claim.ModeBakery:
 		message += "; to check the other nodes, run " + d.setup.Commands().Plain("claim doctor")
 	}
