@@ -119,8 +119,7 @@ func TestUndo_FollowsTheGuide(t *testing.T) {
 	require.Len(t, u.load().Metadata().Snapshots(), 1)
 
 	flags := regexp.MustCompile(`repair|--repoint-to|--discard-commit`)
-	shown := strings.Join(commandsOfReport(blocks[1].body), "\n")
-	require.Equal(t, flags.FindAllString(shown, -1), flags.FindAllString(strings.Join(commandsOfReport(report), "\n"), -1))
+	require.Equal(t, []string{"repair", "--repoint-to", "repair", "--discard-commit"}, flags.FindAllString(strings.Join(commandsOfReport(report), "\n"), -1))
 	u.follow(commandsOfReport(report))
 	require.Empty(t, u.restore("--all-runs", "--dry-run").Expirations)
 	u.requireUndone()

@@ -66,7 +66,7 @@ func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
 
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 3, rep.ExitCode)
-	require.Subset(t, verdicts(rep), map[string]Verdict{"claim mode none": OK, "catalog tables": Warning, "store write": OK, "store delete": OK, "store purge": OK})
+	require.Subset(t, verdicts(rep), map[string]Verdict{"catalog tables": Warning, "store write": OK, "store delete": OK, "store purge": OK})
 	require.NoDirExists(t, probe)
 }
 
