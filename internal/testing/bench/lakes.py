@@ -47,8 +47,7 @@ def table_on_s3(source: harness.Input, name: str = "t") -> synthetic.Table:
 
 def many_files(source: harness.Input, count: int, partition_type: str = "int") -> None:
     """Writes partitions of 100 tiny files, and an orphan for every 20 files."""
-    table = synthetic.Table(source.directory / "t")
-    table.schemas[0]["fields"][0]["type"] = partition_type
+    table = synthetic.Table(source.directory / "t", partition_type=partition_type)
     partitions = count // 100
     originals = list(table.parquet_files(rows.query(partitions * TINY_FILE_ROWS, partitions), TINY_FILE_ROWS))
     table.commit(manifests(table, (file for original in originals for file in (original, *table.links(original, 99)))))

@@ -97,7 +97,7 @@ def snapshot_id(sequence):
 class Table:
     """Builds the table db.t. Its columns start with rows.COLUMNS, and it may be partitioned by the first."""
 
-    def __init__(self, directory, width=len(rows.COLUMNS), partitioned=True, location=None):
+    def __init__(self, directory, width=len(rows.COLUMNS), partitioned=True, location=None, partition_type=None):
         random.seed(0)
         self.directory, self.location = directory, location or f"file://{directory}"
         self.created = int(time.time()) - 60 * 86400  # Old enough for every default retention period.
@@ -107,6 +107,7 @@ class Table:
         self.types = (list(rows.COLUMNS.values()) * width)[:width]
         names = [*rows.COLUMNS, *(f"column_{i}" for i in range(len(rows.COLUMNS), width))]
         fields = [{"id": i, "name": name, "required": False, "type": kind} for i, (name, kind) in enumerate(zip(names, self.types), 1)]
+        fields[0]["type"] = partition_type or fields[0]["type"]
         self.schemas = [{"type": "struct", "schema-id": 0, "fields": fields}]
         self.spec = [{"source-id": 1, "field-id": 1000, "name": "part", "transform": "identity"}] if partitioned else []
 
