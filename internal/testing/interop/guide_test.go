@@ -44,7 +44,7 @@ func TestDuckDB_UpdateNeedsTheClaim(t *testing.T) {
 	example := strings.NewReplacer(`lake"sales"."orders"`, key, "sales.orders", h.table("t")).Replace(pythonExample(t, "other-writers.md", "Use a PostgreSQL client"))
 	h.run(python, fmt.Sprintf("dsn = %q\n%s\nheld = claim(dsn, %q)\nheld.__enter__()", h.db.DSN, example, key))
 	var status string
-	require.NoError(t, python.eval(t, fmt.Sprintf(`(result,) = duck.sql("SELECT status FROM lake.%s WHERE id = 7").fetchone()`, h.table("t")), &status))
+	require.NoError(t, python.eval(t, fmt.Sprintf(`[(result,)] = duck.sql("SELECT status FROM lake.%s WHERE id = 7").fetchall()`, h.table("t")), &status))
 	require.Equal(t, "paid", status)
 
 	h.duck("t", "BEGIN", update)

@@ -4,7 +4,6 @@ import datetime
 import pyarrow as pa
 from pyiceberg.catalog import load_catalog
 from pyiceberg.manifest import DataFileContent
-from pyiceberg.transforms import DayTransform
 
 SCHEMA = pa.schema([("id", pa.int64()), ("value", pa.int64())])
 TIME = pa.field("at", pa.timestamp("us", "UTC"))
@@ -32,10 +31,10 @@ class Lake:
             self.catalog.create_table(name, SCHEMA)
 
     def create_daily(self, name: str) -> None:
-        """Creates a table with a further column, by whose day it is partitioned."""
+        """Creates a table that is partitioned by a further column, which has one value for each day."""
         self.catalog.create_namespace_if_not_exists(name.split(".")[0])
         with self.catalog.create_table(name, SCHEMA.append(TIME)).update_spec() as spec:
-            spec.add_field(TIME.name, DayTransform())
+            spec.add_identity(TIME.name)
 
     def append_on(self, name: str, rows: dict[str, int], date: str) -> None:
         times = [datetime.datetime.fromisoformat(f"{date}T23:59:59Z")] * len(rows)
