@@ -56,9 +56,9 @@ func TestS3Delete_RetriesKeyOfBatch(t *testing.T) {
 	}
 }
 
-// XML would turn the control character into U+FFFD, which is the name of another object.
+// XML cannot hold the control character. Replacing it with U+FFFD would give the name of another object.
 func TestS3Delete_KeyWithControlCharacter(t *testing.T) {
-	s, _, root := newProxiedStore(t)
+	s, proxy, root := newProxiedStore(t)
 	f := s.FS(t.Context(), nil)
 	dead, live := []string{root + "/a\x01", root + "/b", root + "/c"}, root+"/a\uFFFD"
 	for _, path := range append([]string{live}, dead...) {
@@ -68,4 +68,12 @@ func TestS3Delete_KeyWithControlCharacter(t *testing.T) {
 	_, err := f.DeleteFiles(t.Context(), dead)
 	require.NoError(t, err)
 	require.Equal(t, []string{live}, listedPaths(t, f, root))
+
+	var batchStatuses []int
+	for _, r := range proxy.Requests() {
+		if r.Query.Has("delete") {
+			batchStatuses = append(batchStatuses, r.Status)
+		}
+	}
+	require.Equal(t, []int{http.StatusOK}, batchStatuses, "the other keys are deleted in one batch")
 }

@@ -236,5 +236,7 @@ func TestProtection_OutputGetsTheNewestKey(t *testing.T) {
 	})
 
 	k.RewriteAll()
-	require.Equal(t, kmsKey, k.keyOf(tabletest.Files(t, k.Load())[0]))
+	outputs := tabletest.Files(t, k.Load())
+	require.Len(t, outputs, 1, "the file with the older key is merged too")
+	require.Equal(t, kmsKey, k.keyOf(outputs[0]))
 }

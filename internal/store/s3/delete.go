@@ -105,8 +105,8 @@ func (b *Backend) deleteBatch(ctx context.Context, bucket string, paths []string
 	return append(failed, b.Backend.Delete(ctx, again)...)
 }
 
-// fitsInXML reports whether the body of a request can name a key. The SDK replaces the characters that XML 1.0 lacks, so
-// the request would name another object, and succeed.
+// fitsInXML reports whether the body of a request can name a key. With a character that XML 1.0 lacks, the store would
+// reject the whole batch, or could replace the character and delete another object.
 func fitsInXML(key string) bool {
 	return !strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || (r >= utf8.RuneError && r <= 0xFFFF) })
 }
