@@ -223,8 +223,12 @@ func (p *plan) removesLastRows(ctx context.Context) (bool, error) {
 	}
 	for _, m := range p.unread {
 		for e, err := range p.reader.Entries(ctx, m) {
-			if err != nil || p.mayHaveNewRow(e.DataFile()) {
+			if err != nil {
 				return false, err
+			}
+			if p.mayHaveNewRow(e.DataFile()) {
+				p.hasNewRows.Store(true) // The step asks again under the claim.
+				return false, nil
 			}
 		}
 	}
