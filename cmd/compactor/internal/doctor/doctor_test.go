@@ -58,7 +58,7 @@ func verdicts(rep Report) map[string]Verdict {
 
 func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
 	t.Parallel()
-	setup := localSetup{t: t, dir: t.TempDir(), cfg: &config.Config{}}
+	setup := localSetup{t: t, dir: t.TempDir(), cfg: &config.Config{Claim: config.Claim{Mode: "none"}}}
 	probe := filepath.Join(setup.dir, "probe")
 
 	rep, err := Run(t.Context(), Options{Now: time.Now, Probe: "file://" + probe, Timeout: time.Minute, MaxSkew: time.Minute},
@@ -66,7 +66,7 @@ func TestRun_ProbesAnEmptyCatalog(t *testing.T) {
 
 	require.ErrorIs(t, err, outcome.ErrPartial)
 	require.Equal(t, 3, rep.ExitCode)
-	require.Subset(t, verdicts(rep), map[string]Verdict{"catalog tables": Warning, "store write": OK, "store delete": OK, "store purge": OK})
+	require.Subset(t, verdicts(rep), map[string]Verdict{"claim mode none": OK, "catalog tables": Warning, "store write": OK, "store delete": OK, "store purge": OK})
 	require.NoDirExists(t, probe)
 }
 
