@@ -12,8 +12,8 @@
 // manifests and manifest list, and to build its updates and requirements, without sending anything.
 //
 // A follower is a published branch that points at the head of main. A commit to main that changes no rows moves its
-// followers too, so that they can be published again. A handover is a round that only stages its request, and leaves the
-// lock and the commit to the program that calls package rewrite.
+// followers too, so that they can be published again. A handover is a round that only stages its request. The caller
+// of package rewrite then locks the table and commits.
 //
 // # Yielding
 //

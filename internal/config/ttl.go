@@ -29,7 +29,7 @@ func ttlKeys() []*key {
 // entryPolicyKeys returns the keys of a policy that an entry of the tables section can set.
 func entryPolicyKeys() []*key { return slices.Concat(policyKeys(), ttlKeys()) }
 
-// namesTTL reports whether the name of an unknown key, variable or property has ttl as one of its words.
+// namesTTL reports whether the name of an unknown key or property has ttl as one of its words.
 func namesTTL(name string) bool {
 	isSeparator := func(r rune) bool { return strings.ContainsRune("._-", r) }
 	return slices.Contains(strings.FieldsFunc(strings.ToLower(name), isSeparator), sectionTTL)

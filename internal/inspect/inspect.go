@@ -3,7 +3,8 @@
 // writes nothing.
 //
 // Manifests are streamed, so memory use grows with the number of partitions (see maxPartitions) and of
-// replaced files, rather than live files. Only a table with delete files needs a hash of each live file. Measuring overlap keeps two bounds per file, so it samples very large tables.
+// replaced files, rather than live files. Only a table with delete files needs a hash of each live file.
+// Measuring overlap keeps two bounds per file, so it samples very large tables.
 package inspect
 
 import (

@@ -73,7 +73,8 @@ func (t *Table) FoundNoWork() bool {
 	return t.ExitCode == 0 && (t.Status == outcome.NothingToDo || t.Status == outcome.Skipped)
 }
 
-// Cost is what a run has used. In a Go program, the values include the program's other work.
+// Cost is what a run has used. CPU time and memory are measured for the whole process, so they include any concurrent
+// work of an application that uses the Go API.
 type Cost struct {
 	Requests   int64   `json:"store_requests"` // to object stores, including retries
 	Downloaded int64   `json:"bytes_downloaded"`
