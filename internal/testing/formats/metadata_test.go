@@ -16,8 +16,10 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/iceberg/writer"
 	"compactor/internal/inspect"
+	"compactor/internal/outcome"
 	"compactor/internal/step/statistics/stats"
 	"compactor/internal/testing/steptest"
+	"compactor/pkg/maintenance"
 )
 
 func decodeFixture[T any](t *testing.T, name string, v variables) (value T) {
@@ -101,6 +103,25 @@ func TestSummaries_RepeatedKeysAreCopies(t *testing.T) {
 	isCopy := writer.CopiesOf(createWithSummary(t, "0.7.0", "library").Load().CurrentSnapshot())
 	require.True(t, isCopy("watermark"))
 	require.False(t, isCopy("batch"))
+}
+
+func TestSummaries_RememberAnExpiredMark(t *testing.T) {
+	t.Parallel()
+	_, err := createWithSummary(t, "0.8.0", "marked").Apply(maintenance.CompactOptions{RewriteAll: true})
+	require.ErrorIs(t, err, outcome.ErrSkipped)
+	require.ErrorContains(t, err, "written by Paimon")
+}
+
+func TestSummaries_ShowDroppedPartitions(t *testing.T) {
+	t.Parallel()
+	tbl := createWithSummary(t, "0.8.0", "ttl").Load()
+	require.False(t, history.PreservesRows(tbl.CurrentSnapshot().Summary))
+
+	h, err := inspect.NewHistory(t.Context(), tbl, time.Time{})
+	require.NoError(t, err)
+	require.Len(t, h.Commits, 1)
+	require.Equal(t, "ttl", h.Commits[0].Step)
+	require.EqualValues(t, 3, h.Commits[0].RecordsDropped)
 }
 
 // properties.json has every table property of the release, with a value other than its default.

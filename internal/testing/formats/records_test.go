@@ -117,12 +117,14 @@ func TestHint_KeepsTheStartOfAWait(t *testing.T) {
 // The table whose last attempt is older goes first. The hint's finished steps must not hide the work of either table.
 func TestHint_KeepsTheOrderOfTables(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ release, first, second string }{{"0.6.0", "a", "b"}, {"0.6.0", "b", "a"}, {"0.7.0", "a", "b"}, {"0.7.0", "b", "a"}} {
+	for _, tc := range []struct{ release, first, second string }{
+		{"0.6.0", "a", "b"}, {"0.6.0", "b", "a"}, {"0.7.0", "a", "b"}, {"0.7.0", "b", "a"}, {"0.8.0", "a", "b"}, {"0.8.0", "b", "a"},
+	} {
 		f := steptest.New(t, steptest.Options{})
 		first, second := f.Sibling(tc.first), f.Sibling(tc.second)
 		for tbl, age := range map[*steptest.Fixture]time.Duration{first: 2 * time.Hour, second: time.Hour} {
 			tbl.CreateWithFiles(6)
-			writeRecord(tbl, "hint.json", withAge(readFixture(t, tc.release+"/hint-worked.json", nil), age))
+			writeRecord(tbl, "hint.json", withAge(readFixture(t, tc.release+"/hint-worked.json", variablesOf(tbl)), age))
 		}
 
 		var fileCounts [][]int
@@ -131,6 +133,35 @@ func TestHint_KeepsTheOrderOfTables(t *testing.T) {
 		}
 		require.NoError(t, runAll(f))
 		require.Equal(t, [][]int{{1, 6}, {1, 1}}, fileCounts)
+	}
+}
+
+// The hint is that of ns.events, from a time when ns.event existed too.
+func TestHint_TellsARenameFromADroppedTable(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		table, entry string
+		isStopped    bool // by the hint; without it, the opposite happens
+	}{
+		"renamed":               {table: "clicks", entry: "ns.events", isStopped: true},
+		"the lookalike is gone": {table: "events", entry: "ns.event"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := steptest.New(t, steptest.Options{}).Sibling(c.table)
+			f.YAML = "tables: [{match: " + c.entry + ", disabled: true}]"
+			f.CreateWithSnapshots(2)
+			isStopped := func() bool {
+				tabletest.AppendFiles(t, f.Load(), 1, 1)
+				_, err := f.Apply(maintenance.ExpireOptions{})
+				hasExpired := len(f.Load().Metadata().Snapshots()) == 1
+				require.Equal(t, hasExpired, err == nil, "%v", err)
+				return !hasExpired
+			}
+			require.Equal(t, !c.isStopped, isStopped())
+
+			writeRecord(f, "hint.json", readFixture(t, "0.8.0/hint-worked.json", variablesOf(f)))
+			require.Equal(t, c.isStopped, isStopped())
+		})
 	}
 }
 
