@@ -37,7 +37,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: compactor
-              image: compactor:0.7.0
+              image: compactor:0.8.0
               imagePullPolicy: IfNotPresent
               args:
                 - check

@@ -48,7 +48,7 @@ spec:
             - name: compactor
               # The local image from "make image". For a remote cluster, push the
               # image and set its name here.
-              image: compactor:0.7.0
+              image: compactor:0.8.0
               imagePullPolicy: IfNotPresent
               args:
                 - run
