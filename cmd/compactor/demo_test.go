@@ -74,7 +74,7 @@ func TestDemo_MatchesGuide(t *testing.T) {
 	_, shown, _ = strings.Cut(shown, "```text\n")
 	shown, _, _ = strings.Cut(shown, "```")
 
-	varying := regexp.MustCompile(` +(file:\S+|[\d.]+ [KM]iB|\d{4}-\d\d-\d\d|\d[\d.m]*s)\b|\([\d.]+ [KM]iB\)`)
+	varying := regexp.MustCompile(` +(file:\S+|[\d.]+ [KMG]iB|\d{4}-\d\d-\d\d|\d[\d.m]*s)\b|\([\d.]+ [KMG]iB\)`)
 	require.Equal(t, varying.ReplaceAllString(printed, " ..."), varying.ReplaceAllString(shown, " ..."))
 	require.Contains(t, shown, docBlocks(t, "README.md")[0].body)
 }
