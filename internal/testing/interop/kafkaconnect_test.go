@@ -23,13 +23,13 @@ type connectSink struct {
 func newConnectSink(t *testing.T, s *streamScenario) *connectSink {
 	t.Helper()
 	broker := testenv.NewJavaServer(t, testenv.JavaOptions{
-		Home: testenv.Java17Home(),
+		Home: testenv.JavaHome(),
 		Jars: "kafkaconnect", Sources: []string{"engines/Commands.java", "engines/kafkaconnect/Broker.java"}, Args: []string{"Broker"},
 	})
 	broker.Start(t)
 	address := callJava(t, broker, "address", "")
 	worker := testenv.NewJavaServer(t, testenv.JavaOptions{
-		Home: testenv.Java17Home(),
+		Home: testenv.JavaHome(),
 		Jars: "kafkaconnect", Sources: []string{"engines/kafkaconnect/Worker.java"}, Args: []string{"Worker", address},
 	})
 

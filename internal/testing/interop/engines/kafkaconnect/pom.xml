@@ -7,8 +7,9 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>3.9.1</kafka.version>
-    <iceberg.version>1.11.0</iceberg.version>
+    <!-- Iceberg's sink does not start on Kafka 4.4, which lacks org.apache.kafka.common.utils.AppInfoParser. -->
+    <kafka.version>4.3.2</kafka.version>
+    <iceberg.version>1.12.0</iceberg.version>
   </properties>
   <dependencies>
     <dependency>
@@ -47,29 +48,24 @@
       <version>${iceberg.version}</version>
     </dependency>
     <dependency>
-      <groupId>com.fasterxml.jackson.core</groupId>
-      <artifactId>jackson-annotations</artifactId>
-      <version>2.21</version>
-    </dependency>
-    <dependency>
       <groupId>org.apache.hadoop</groupId>
       <artifactId>hadoop-client-api</artifactId>
-      <version>3.4.1</version>
+      <version>3.5.0</version>
     </dependency>
     <dependency>
       <groupId>org.apache.hadoop</groupId>
       <artifactId>hadoop-client-runtime</artifactId>
-      <version>3.4.1</version>
+      <version>3.5.0</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-api</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>2.0.17</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>
