@@ -12,7 +12,7 @@ jobs:
     container:
       image: golang:1-bookworm
       options: --init --shm-size 1g # The tests kill processes, and run many PostgreSQL servers.
-    timeout-minutes: 300
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
