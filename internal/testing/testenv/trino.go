@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"cmp"
 	_ "embed" // For the launcher.
 	"encoding/json"
 	"errors"
@@ -66,8 +67,7 @@ func NewTrino(tb testing.TB, release string, lake *Lake) *Trino {
 		if !strings.Contains(string(log), "SERVER STARTED") {
 			return errors.Join(errors.New("still starting"), err)
 		}
-		// Grouping needs a worker, which registers later than the coordinator.
-		_, err = trino.Query("SELECT state, count(*) FROM system.runtime.nodes GROUP BY state")
+		_, err = trino.Query("SELECT 1")
 		return err
 	}
 	if err := server.startOrDestroy(setupErr); err != nil {
@@ -96,12 +96,27 @@ type trinoPage struct {
 	NextURI string            `json:"nextUri"`
 	Data    []json.RawMessage `json:"data"`
 	Error   *struct {
+		Name    string `json:"errorName"`
 		Message string `json:"message"`
 	} `json:"error"`
 }
 
-// Query runs a statement and returns each row as a JSON array.
-func (t *Trino) Query(statement string) ([]string, error) {
+// errNoTrinoNodes means that Trino could not schedule a statement.
+var errNoTrinoNodes = errors.New("no node is available")
+
+// Query runs a statement and returns each row as a JSON array. A new server accepts statements some seconds before
+// its node has announced itself and its catalogs, so Query repeats a statement that found no node.
+func (t *Trino) Query(statement string) (rows []string, err error) {
+	timeout := WaitUntil(time.Minute, "Trino's node", func() error {
+		if rows, err = t.queryOnce(statement); errors.Is(err, errNoTrinoNodes) {
+			return err
+		}
+		return nil
+	})
+	return rows, cmp.Or(timeout, err)
+}
+
+func (t *Trino) queryOnce(statement string) ([]string, error) {
 	var rows []string
 	page, err := t.fetch(http.MethodPost, t.uri+"/v1/statement", statement)
 	for err == nil {
@@ -140,8 +155,12 @@ func (t *Trino) fetch(method, uri, body string) (page trinoPage, err error) {
 	if err := json.Unmarshal(content, &page); err != nil {
 		return page, err
 	}
-	if page.Error != nil {
+	switch {
+	case page.Error == nil:
+		return page, nil
+	case page.Error.Name == "NO_NODES_AVAILABLE":
+		return page, errNoTrinoNodes
+	default:
 		return page, errors.New(page.Error.Message)
 	}
-	return page, nil
 }
