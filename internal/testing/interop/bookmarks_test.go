@@ -26,9 +26,10 @@ def load(name, last, branch="main", **properties):
 // runLater does a scheduled run with every cleanup step, for which the table's commits so far lie days in the past.
 func (h *harness) runLater(table string, days int) {
 	h.t.Helper()
-	clock := &lakeClock{t: h.t, midnights: slices.Repeat([]time.Time{time.Now()}, days)}
+	clock := testenv.NewLakeClock(h.t, h.lake)
+	clock.PassDays(days, nil)
 	proxy := testenv.NewProxy(h.t, h.lake.CatalogURI)
-	proxy.Handle(testenv.Rule{Action: testenv.RewriteResponse(clock.ageResponse)})
+	proxy.Handle(testenv.Rule{Action: testenv.RewriteResponse(clock.AgeResponse)})
 	lake, later := *h.lake, *h
 	lake.CatalogURI = proxy.URL
 	later.lake = &lake

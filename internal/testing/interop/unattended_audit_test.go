@@ -52,9 +52,9 @@ func (s *simulation) keepDroppedWhileRecent(table *modelTable) {
 // keepWhileRecent expects the files that an action writes to stay until they are old enough to be
 // orphans. Before that, they could belong to a write in progress.
 func (s *simulation) keepWhileRecent(action func()) {
-	before := listBucket(s.t, s.lake)
+	before := s.lake.Objects(s.t, "")
 	action()
-	after := listBucket(s.t, s.lake)
+	after := s.lake.Objects(s.t, "")
 	assert.Greater(s.t, len(after), len(before), "no file was written")
 
 	for key := range after {
@@ -69,7 +69,7 @@ func (s *simulation) keepWhileRecent(action func()) {
 func storedFiles(objects map[string]types.Object) map[string]int64 {
 	sizes := map[string]int64{}
 	for key, object := range objects {
-		sizes[trashRun.ReplaceAllString(key, "${1}TIME${3}")] = *object.Size
+		sizes[testenv.TrashRun.ReplaceAllString(key, "${1}TIME${3}")] = *object.Size
 	}
 	return sizes
 }

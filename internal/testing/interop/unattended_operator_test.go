@@ -23,7 +23,7 @@ import (
 	"compactor/pkg/claim"
 )
 
-// operator runs compactor, which reaches the lake through proxies that apply the lakeClock.
+// operator runs compactor, which reaches the lake through proxies that apply the LakeClock.
 type operator struct {
 	t       *testing.T
 	harness *harness
@@ -31,7 +31,7 @@ type operator struct {
 	onWrite atomic.Pointer[func()] // Runs after a server has applied a write, before compactor learns of it.
 }
 
-func newOperator(t *testing.T, lake *testenv.Lake, clock *lakeClock) *operator {
+func newOperator(t *testing.T, lake *testenv.Lake, clock *testenv.LakeClock) *operator {
 	o := &operator{t: t, config: filepath.Join(t.TempDir(), "compactor.yaml")}
 	o.setPolicy(unattendedPolicy)
 
@@ -39,7 +39,7 @@ func newOperator(t *testing.T, lake *testenv.Lake, clock *lakeClock) *operator {
 	for _, address := range []*string{&proxied.S3Endpoint, &proxied.CatalogURI} {
 		proxy := testenv.NewProxy(t, *address)
 		proxy.Handle(testenv.Rule{
-			Action: testenv.RewriteResponse(clock.ageResponse),
+			Action: testenv.RewriteResponse(clock.AgeResponse),
 			OnForwarded: func(r *http.Request, _ int) {
 				if onWrite := o.onWrite.Load(); onWrite != nil && isWriteRequest(r) {
 					(*onWrite)()
@@ -189,7 +189,7 @@ func (s *simulation) trashForNinetyDays(table *modelTable) {
 	s.runByHand("orphans", table.name, "--older-than", "1d", "--grace-period", "90d")
 	trash := s.view(table).Prefix + "_compactor/trash/"
 	before := len(s.files.kept)
-	for key := range storedFiles(listBucket(s.t, s.lake)) {
+	for key := range storedFiles(s.lake.Objects(s.t, "")) {
 		if strings.HasPrefix(key, trash) {
 			s.files.kept[key] = "--grace-period 90d"
 		}
@@ -212,7 +212,7 @@ func (s *simulation) followAdvice(table, step, limitation string) {
 
 // removeHints keeps an extra run from delaying the work that the audit expects of the day's scheduled run.
 func (s *simulation) removeHints() {
-	for key := range listBucket(s.t, s.lake) {
+	for key := range s.lake.Objects(s.t, "") {
 		if strings.HasSuffix(key, hintSuffix) {
 			_, err := s3Client(s.lake).DeleteObject(s.t.Context(), &s3.DeleteObjectInput{Bucket: &s.lake.Bucket, Key: &key})
 			require.NoError(s.t, err)

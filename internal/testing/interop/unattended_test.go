@@ -57,9 +57,9 @@ func TestUnattended_NinetyDays(t *testing.T) {
 		s.requireQuiet(run)
 		s.requireQuiet(check)
 
-		objects := listBucket(t, s.lake)
+		objects := s.lake.Objects(t, "")
 		s.audit(run, storedFiles(objects))
-		s.clock.nextDay(objects)
+		s.clock.PassDays(1, objects)
 	}
 }
 
@@ -216,7 +216,7 @@ type simulation struct {
 	calendar map[int][]func()
 
 	lake     *testenv.Lake
-	clock    *lakeClock
+	clock    *testenv.LakeClock
 	engines  *engine
 	operator *operator
 
@@ -229,7 +229,7 @@ func newSimulation(t *testing.T) *simulation {
 	t.Logf("%s=%d", seedVariable, seed)
 
 	lake := testenv.NewLake(t) // On the shared lake, --all would maintain other tests' tables.
-	clock := &lakeClock{t: t, lake: lake}
+	clock := testenv.NewLakeClock(t, lake)
 	return &simulation{
 		t:        t,
 		random:   rand.New(rand.NewPCG(seed, 0)),

@@ -17,6 +17,7 @@ type Lake struct {
 	AccessKey  string
 	SecretKey  string
 	Region     string
+	StoreDir   string // MinIO's directory
 	// Namespace is a name that no other test uses. The namespace does not exist yet.
 	Namespace string
 

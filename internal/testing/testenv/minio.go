@@ -44,7 +44,7 @@ func startMinIO() (*Lake, error) {
 	address, data := loopback(server.ports.port(0)), filepath.Join(server.dir, "data")
 	lake := &Lake{
 		S3Endpoint: "http://" + address, Region: "us-east-1", Bucket: lakeBucket, Warehouse: "s3://" + lakeBucket,
-		AccessKey: "test" + randomName(8), SecretKey: randomName(26), store: server,
+		AccessKey: "test" + randomName(8), SecretKey: randomName(26), StoreDir: server.dir, store: server,
 	}
 	server.spec.Path, server.spec.Args = binary, []string{"server", data, "--address", address}
 	server.spec.Env = []string{
@@ -115,7 +115,7 @@ func (l *Lake) deleteObject(ctx context.Context, location string) error {
 // to preserve modification times, so no client may be using the objects. The parent of to must exist.
 func (l *Lake) Rename(tb testing.TB, from, to string) {
 	tb.Helper()
-	bucket := filepath.Join(l.store.dir, "data", l.Bucket)
+	bucket := filepath.Join(l.StoreDir, "data", l.Bucket)
 	if err := os.Rename(filepath.Join(bucket, from), filepath.Join(bucket, to)); err != nil {
 		tb.Fatal(err)
 	}

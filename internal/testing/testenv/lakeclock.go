@@ -1,12 +1,11 @@
-//go:build interop
-
-package interop
+package testenv
 
 import (
 	"bytes"
 	"net/http"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -15,21 +14,21 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/stretchr/testify/require"
-
-	"compactor/internal/testing/testenv"
 )
 
 var (
 	listedTime   = regexp.MustCompile(`<LastModified>([^<]+)`)
 	metadataTime = regexp.MustCompile(`-ms"\s*:\s*(\d{13})`) // timestamp-ms and last-updated-ms
-	trashRun     = regexp.MustCompile(`^(.*/_compactor/trash/)(\d{8}T\d{6}Z)(-[^/]+)`)
 )
 
-// lakeClock lets days pass for compactor, which reads the real time. Instead of advancing the
+// TrashRun matches the directory of a run in a key of the trash. Its second group is the run's time.
+var TrashRun = regexp.MustCompile(`^(.*/_compactor/trash/)(\d{8}T\d{6}Z)(-[^/]+)`)
+
+// LakeClock lets days pass for compactor, which reads the real time. Instead of advancing the
 // present, it moves the past back: by one day for each simulated midnight since.
-type lakeClock struct {
-	t    *testing.T
-	lake *testenv.Lake
+type LakeClock struct {
+	tb   testing.TB
+	lake *Lake
 
 	mu        sync.Mutex
 	midnights []time.Time
@@ -38,17 +37,20 @@ type lakeClock struct {
 	modified map[[2]string]time.Time
 }
 
-// nextDay makes everything in the lake one day older. It takes the current listing of the bucket.
-func (c *lakeClock) nextDay(objects map[string]types.Object) {
+// NewLakeClock returns a clock that has no effect until days pass.
+func NewLakeClock(tb testing.TB, lake *Lake) *LakeClock { return &LakeClock{tb: tb, lake: lake} }
+
+// PassDays makes everything in the lake older. objects is the current listing of the objects whose exact age matters.
+func (c *LakeClock) PassDays(days int, objects map[string]types.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.midnights = append(c.midnights, time.Now())
+	c.midnights = append(c.midnights, slices.Repeat([]time.Time{time.Now()}, days)...)
 
 	c.modified = map[[2]string]time.Time{}
 	runs := map[string]bool{}
 	for key, object := range objects {
 		c.modified[[2]string{*object.ETag, object.LastModified.Format(http.TimeFormat)}] = *object.LastModified
-		if run := trashRun.FindString(key); run != "" {
+		if run := TrashRun.FindString(key); run != "" {
 			runs[run] = true
 		}
 	}
@@ -58,14 +60,14 @@ func (c *lakeClock) nextDay(objects map[string]types.Object) {
 	for run := range runs {
 		dir, name := path.Split(run)
 		at, err := time.Parse(layout, name[:len(layout)])
-		require.NoError(c.t, err)
-		c.lake.Rename(c.t, run, dir+at.AddDate(0, 0, -1).Format(layout)+name[len(layout):])
+		require.NoError(c.tb, err)
+		c.lake.Rename(c.tb, run, dir+at.AddDate(0, 0, -days).Format(layout)+name[len(layout):])
 	}
-	c.t.Logf("day %d", len(c.midnights)+1)
+	c.tb.Logf("day %d", len(c.midnights)+1)
 }
 
-// ageResponse moves back the times in a response of the object store or the catalog.
-func (c *lakeClock) ageResponse(status int, header http.Header, body []byte) (int, []byte) {
+// AgeResponse moves back the times in a response of the object store or the catalog.
+func (c *LakeClock) AgeResponse(status int, header http.Header, body []byte) (int, []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -83,7 +85,7 @@ func (c *lakeClock) ageResponse(status int, header http.Header, body []byte) (in
 	return status, body
 }
 
-func (c *lakeClock) age(at time.Time) time.Time {
+func (c *LakeClock) age(at time.Time) time.Time {
 	days := 0
 	for _, midnight := range c.midnights {
 		if at.Before(midnight) {
@@ -101,13 +103,14 @@ func replaceGroup(pattern *regexp.Regexp, body []byte, replace func(string) stri
 	})
 }
 
-// listBucket returns the lake's objects by key, with their real times.
-func listBucket(t *testing.T, lake *testenv.Lake) map[string]types.Object {
+// Objects returns the lake's objects whose keys start with prefix, by key and with their real times.
+func (l *Lake) Objects(tb testing.TB, prefix string) map[string]types.Object {
+	tb.Helper()
 	objects := map[string]types.Object{}
-	pages := s3.NewListObjectsV2Paginator(s3Client(lake), &s3.ListObjectsV2Input{Bucket: &lake.Bucket})
+	pages := s3.NewListObjectsV2Paginator(l.s3Client(), &s3.ListObjectsV2Input{Bucket: &l.Bucket, Prefix: &prefix})
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(t.Context())
-		require.NoError(t, err)
+		page, err := pages.NextPage(tb.Context())
+		require.NoError(tb, err)
 		for _, object := range page.Contents {
 			objects[*object.Key] = object
 		}
