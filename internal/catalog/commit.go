@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/aws/smithy-go"
 
 	"compactor/internal/redact"
 	"compactor/internal/store"
@@ -67,9 +66,6 @@ func (e *CommitError) Unwrap() error { return e.Err }
 // Throttled reports whether the catalog asked the client to send the commit again later. The outcome
 // is still Unknown, because a gateway may throttle a request that it has already forwarded.
 func (e *CommitError) Throttled() bool {
-	if api, ok := errors.AsType[smithy.APIError](e.Err); ok && e.Sent && api.ErrorCode() == "ThrottlingException" {
-		return true // Glue reports throttling with status 400.
-	}
 	return e.Status == http.StatusTooManyRequests || (e.Status == http.StatusServiceUnavailable && e.RetryAfter > 0)
 }
 

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/smithy-go"
 	"github.com/stretchr/testify/require"
 )
 
@@ -14,7 +13,6 @@ func TestThrottle_RecognizesResponses(t *testing.T) {
 		{Status: 503, RetryAfter: time.Second}: true,
 		{Status: 503}:                          false,
 		{Status: 504, RetryAfter: time.Second}: false,
-		{Status: 400, Sent: true, Err: &smithy.GenericAPIError{Code: "ThrottlingException"}}: true,
 	} {
 		require.Equal(t, want, response.Throttled(), "status %d", response.Status)
 	}

@@ -1,5 +1,6 @@
 // Package httpapi sends the requests of catalogs that are reached over HTTP. It bounds each response in
-// time and size, removes secrets from errors, and sends a commit at most once.
+// time and size, removes secrets from errors, and sends a commit at most once. Every form of throttling reaches the
+// caller as status 429.
 package httpapi
 
 import (
@@ -143,8 +144,16 @@ func (c *Client) send(rt *http.Transport, req *http.Request) (*http.Response, er
 	c.reached.Store(req.URL.Host, true)
 	c.recordServer(resp)
 	resp.Body = &boundedBody{ReadCloser: resp.Body, cancel: cleanup}
-	if resp.StatusCode >= http.StatusBadRequest && req.Method != http.MethodHead {
-		c.normalizeErrorBody(req, resp)
+	if resp.StatusCode < http.StatusBadRequest {
+		return resp, nil
+	}
+
+	var body []byte
+	if req.Method != http.MethodHead {
+		body = c.normalizeErrorBody(req, resp)
+	}
+	if isThrottled(resp.Header, body) {
+		resp.StatusCode = http.StatusTooManyRequests
 	}
 	return resp, nil
 }

@@ -24,8 +24,8 @@ const (
 
 // normalizeErrorBody redacts an error response, and converts one that is not JSON, such as a gateway's error
 // page, to the REST error format. Otherwise iceberg-go would report only a JSON syntax error. Read errors are
-// ignored, because a truncated response still has its status.
-func (c *Client) normalizeErrorBody(req *http.Request, resp *http.Response) {
+// ignored, because a truncated response still has its status. It returns the new body.
+func (c *Client) normalizeErrorBody(req *http.Request, resp *http.Response) []byte {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes))
 	_ = resp.Body.Close()
 	body = c.redactErrorBody(req, body)
@@ -37,6 +37,7 @@ func (c *Client) normalizeErrorBody(req *http.Request, resp *http.Response) {
 		})
 	}
 	ReplaceBody(resp, body)
+	return body
 }
 
 // ReplaceBody replaces the body of resp, which the caller has read and closed.
