@@ -110,6 +110,9 @@ func (c *Catalog) annotateLoadError(ctx context.Context, ident table.Identifier,
 		return fmt.Errorf("%w; loading a table also reads from the object store, so check its endpoint too", c.annotateError(ctx, err))
 	}
 
+	if errors.Is(err, ErrNotIceberg) {
+		return fmt.Errorf("it is %w", ErrNotIceberg)
+	}
 	notFound := errors.Is(err, icecat.ErrNoSuchTable) || errors.Is(err, icecat.ErrNoSuchNamespace)
 	if !notFound || len(ident) < 2 {
 		return c.annotateError(ctx, err)

@@ -139,7 +139,8 @@ func (c *Catalog) LoadTable(ctx context.Context, ident table.Identifier) (*table
 
 // LoadHeader returns the UUID, location and properties of a table. It requests neither credentials nor
 // history, and its memory does not depend on the size of the metadata. If the entry is missing or has no
-// metadata location, the error wraps iceberg-go's ErrNoSuchTable.
+// metadata location, the error wraps iceberg-go's ErrNoSuchTable. If the catalog blames the metadata file, the error wraps
+// a *MetadataFileError.
 func (c *Catalog) LoadHeader(ctx context.Context, ident table.Identifier) (*metadatafile.Header, error) {
 	header, err := read(ctx, c, tablename.String(ident), func(ctx context.Context) (*metadatafile.Header, error) {
 		return c.backend.LoadHeader(ctx, ident)

@@ -5,20 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"slices"
 	"sync/atomic"
 
-	"github.com/apache/iceberg-go"
-	icecat "github.com/apache/iceberg-go/catalog"
-	"github.com/apache/iceberg-go/catalog/rest"
-	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/aws/smithy-go"
 
 	"compactor/internal/limits"
-	"compactor/internal/store"
 	"compactor/internal/tablename"
 )
 
@@ -123,24 +116,4 @@ func (c *Catalog) listNamespaces(ctx context.Context, parent table.Identifier, t
 	}
 	total.Add(sizeOf(all...))
 	return all, nil
-}
-
-// IsLastingError reports whether an error from loading or listing tables describes the table or the
-// job's permissions, so that a retry would fail in the same way. It is false for an outage, a timeout,
-// throttling and any unknown error.
-func IsLastingError(err error) bool {
-	if api, ok := errors.AsType[smithy.APIError](err); ok && api.ErrorCode() == "AccessDeniedException" { // Glue
-		return true
-	}
-	if store.IsCertificateError(err) { // An expired certificate is an outage.
-		return false
-	}
-	if store.IsMisconfigured(err) { // For example, the table's bucket was deleted.
-		return true
-	}
-	return slices.ContainsFunc([]error{
-		icecat.ErrNoSuchTable, icecat.ErrNoSuchNamespace, fs.ErrNotExist,
-		rest.ErrForbidden, fs.ErrPermission,
-		rest.ErrBadRequest, iceberg.ErrNotImplemented, icebergio.ErrIOSchemeNotFound, ErrNewerFormatVersion, ErrSourceIDZero, table.ErrInvalidMetadata,
-	}, func(target error) bool { return errors.Is(err, target) })
 }

@@ -208,10 +208,13 @@ func read[T any](ctx context.Context, c *Catalog, subject string, call func(cont
 	return value, err
 }
 
-// probe sends a request that depends on no table: it looks up a name that is not expected to exist.
+// probeName is the name of a namespace and a table that are not expected to exist.
+const probeName = "compactor_probe"
+
+// probe sends a request that depends on no table.
 func (c *Catalog) probe(ctx context.Context) error {
 	_, err := callWithTimeout(ctx, c, func(ctx context.Context) (bool, error) {
-		return c.backend.TableExists(ctx, table.Identifier{"compactor_probe", "compactor_probe"})
+		return c.backend.TableExists(ctx, table.Identifier{probeName, probeName})
 	})
 	return err
 }

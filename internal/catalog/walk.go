@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/apache/iceberg-go/catalog/rest"
@@ -28,6 +29,10 @@ const ConcurrentLookups = parallel.Requests / 4
 func (c *Catalog) Walk(ctx context.Context, include func(namespace table.Identifier) bool) iter.Seq2[table.Identifier, error] {
 	return func(yield func(table.Identifier, error) bool) {
 		w := &walk{catalog: c, include: include, seen: map[string]bool{}}
+		w.rejectsAnyParent = sync.OnceValue(func() bool {
+			_, err := c.ListNamespaces(ctx, table.Identifier{probeName})
+			return errors.Is(err, rest.ErrBadRequest)
+		})
 		roots, err := c.listNamespaces(ctx, nil, &w.bytes)
 		if err != nil {
 			yield(nil, err)
@@ -60,6 +65,9 @@ type walk struct {
 	pending []*namespaceListing // a stack
 	seen    map[string]bool
 	bytes   atomic.Int64 // see listing.total
+
+	// rejectsAnyParent reports whether the catalog responds with status 400 even for a parent that does not exist.
+	rejectsAnyParent func() bool
 }
 
 // namespaceListing holds the contents of a namespace.
@@ -132,9 +140,18 @@ func (w *walk) list(ctx context.Context, l *namespaceListing) {
 		return
 	}
 
-	// A REST catalog without nested namespaces responds with 400 Bad Request.
 	l.children, err = c.listNamespaces(ctx, l.namespace, &w.bytes)
-	if err != nil && !errors.Is(err, rest.ErrBadRequest) {
+	if err != nil && !w.meansFlat(err) {
 		l.items = append(l.items, listItem{l.namespace, fmt.Errorf("namespace %s: %w", tablename.String(l.namespace), err)})
 	}
+}
+
+// meansFlat reports whether err, the failure to list the children of a namespace, means that the catalog has no nested
+// namespaces. A REST catalog then responds with status 400. Glue and S3 Tables also give the reason. For other servers,
+// a second request shows whether the parent is rejected whatever its name.
+func (w *walk) meansFlat(err error) bool {
+	if !errors.Is(err, rest.ErrBadRequest) {
+		return false
+	}
+	return strings.Contains(strings.ToLower(err.Error()), "multipart namespace") || w.rejectsAnyParent()
 }

@@ -147,7 +147,7 @@ func (b *backend) getTable(ctx context.Context, ident table.Identifier) (*types.
 		if aws.ToString(response.Table.TableType) == metastore.ViewType {
 			return nil, catalog.ErrView
 		}
-		return nil, fmt.Errorf("%w: the Glue table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
+		return nil, fmt.Errorf("%w: the Glue table is %w", icecat.ErrNoSuchTable, catalog.ErrNotIceberg)
 	}
 	b.SetRestriction(ident, restriction(response.Table))
 	return response.Table, nil

@@ -55,7 +55,7 @@ func getIcebergTable(ctx context.Context, client thrift.TClient, ident table.Ide
 		return tableEntry{}, catalog.ErrView
 	}
 	if !isIcebergTable(current.definition) {
-		return tableEntry{}, fmt.Errorf("%w: the Hive table is %w", icecat.ErrNoSuchTable, metastore.ErrNotIceberg)
+		return tableEntry{}, fmt.Errorf("%w: the Hive table is %w", icecat.ErrNoSuchTable, catalog.ErrNotIceberg)
 	}
 	return current, nil
 }

@@ -18,11 +18,7 @@ import (
 	"compactor/internal/iceberg/metadatajson"
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
-	"compactor/internal/tablename"
 )
-
-// ErrNotIceberg accompanies ErrNoSuchTable if the name belongs to a table of another format.
-var ErrNotIceberg = errors.New("not an Iceberg table")
 
 // ViewType is the table type of a view in the Hive Metastore and in Glue.
 const ViewType = "VIRTUAL_VIEW"
@@ -31,7 +27,8 @@ const ViewType = "VIRTUAL_VIEW"
 type Pointers interface {
 	catalog.OutageDetector
 
-	// ReadPointer returns a table's current pointer, or an error that wraps ErrNoSuchTable.
+	// ReadPointer returns a table's current pointer, or an error that wraps ErrNoSuchTable. For a table of another
+	// format, that error also wraps catalog.ErrNotIceberg.
 	ReadPointer(ctx context.Context, ident table.Identifier) (Pointer, error)
 	// IsRejection reports whether an error from Swap proves that the metastore did not apply it.
 	IsRejection(err error) bool
@@ -108,8 +105,8 @@ func (t *Tables) TableExists(ctx context.Context, ident table.Identifier) (bool,
 func (t *Tables) LoadTable(ctx context.Context, ident table.Identifier) (*table.Table, store.Config, error) {
 	pointer, err := t.readPointer(ctx, ident)
 	switch {
-	case errors.Is(err, ErrNotIceberg): // The name exists, so the table must not pass for dropped.
-		return nil, nil, fmt.Errorf("table %s is %w", tablename.String(ident), ErrNotIceberg)
+	case errors.Is(err, catalog.ErrNotIceberg): // The name exists, so the table must not pass for dropped.
+		return nil, nil, catalog.ErrNotIceberg
 	case err != nil:
 		return nil, nil, err
 	case pointer.Location == "":
@@ -164,7 +161,7 @@ func (t *Tables) LoadHeader(ctx context.Context, ident table.Identifier) (*metad
 
 	header, err := metadatafile.ReadHeader(t.Files(ctx, location), location)
 	if err == nil && header == nil {
-		return nil, fmt.Errorf("%w: %s is missing or corrupt", table.ErrInvalidMetadata, location)
+		return nil, &catalog.MetadataFileError{Location: location, Err: fmt.Errorf("%w: %s is missing or corrupt", table.ErrInvalidMetadata, location)}
 	}
 	return header, err
 }

@@ -118,21 +118,21 @@ func withDelegation(ctx context.Context, isWanted bool) context.Context {
 var sigV4Scope = regexp.MustCompile(`^AWS4-HMAC-SHA256 .*/([^/]*)/([^/]*)/aws4_request`)
 
 // apply returns req, or a copy that declines delegation if the policy says so. A request of LoadHeader
-// always declines it, and also the table's history.
+// always declines it, and gets its own query.
 func (p delegationPolicy) apply(req *http.Request) (*http.Request, error) {
 	ctx := req.Context()
-	isForHeader := requestedHeader(req) != nil
+	load := headerLoadOf(req)
 	isWanted, isSet := ctx.Value(delegationKey{}).(bool)
 	if !isSet {
 		isWanted = !p.declines()
 	}
-	if isWanted && !isForHeader {
+	if isWanted && load == nil {
 		return req, nil
 	}
 
 	declined := req.Clone(ctx)
-	if isForHeader {
-		declined.URL.RawQuery = "snapshots=refs"
+	if load != nil {
+		declined.URL.RawQuery = load.query
 	}
 	declined.Header.Del(httpapi.DelegationHeader)
 	if p.decline != "" {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/httpapi"
 	"compactor/internal/outcome"
 )
@@ -36,6 +37,8 @@ func checkNotFound(resp *http.Response) (*http.Response, error) {
 	switch {
 	case kind == "" || (kind == response.Type && message == ""):
 		return nil, fmt.Errorf("the response is not an Iceberg error, so a proxy or gateway may have sent it: %s", cmp.Or(message, "HTTP status 404"))
+	case kind == "NoSuchIcebergTableException": // Glue lists the tables of all formats.
+		return nil, catalog.ErrNotIceberg
 	case kind == "NotFoundException" && metadataFileInError.MatchString(message): // The entry exists, but its file is lost.
 		return nil, outcome.Mark(table.ErrInvalidMetadata, fmt.Errorf("%s: %s", kind, message))
 	}

@@ -15,6 +15,9 @@ import (
 	"compactor/internal/outcome"
 )
 
+// errThrottled is the class of a read that the catalog has throttled.
+var errThrottled = fmt.Errorf("too many requests: %w", icerest.ErrServiceUnavailable)
+
 // isUnavailableStatus reports whether a read may succeed later after a status. It accepts the statuses that Iceberg
 // Java's ExponentialHttpRequestRetryStrategy retries, and the nonstandard ones of gateways, such as Cloudflare's 521.
 func isUnavailableStatus(status int) bool {
@@ -34,8 +37,11 @@ func checkAvailable(resp *http.Response, body []byte) error {
 	}
 
 	class := icerest.ErrServiceUnavailable
-	if resp.StatusCode == http.StatusInternalServerError {
+	switch resp.StatusCode {
+	case http.StatusInternalServerError:
 		class = icerest.ErrServerError
+	case http.StatusTooManyRequests:
+		class = errThrottled
 	}
 	return &catalog.UnavailableError{Err: outcome.Mark(class, errors.New(message)), RetryAfter: httpapi.RetryAfter(resp.Header)}
 }

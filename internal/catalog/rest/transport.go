@@ -168,15 +168,18 @@ func (t *transport) sendBuffered(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if header := requestedHeader(req); header != nil && resp.StatusCode == http.StatusOK {
-		return nil, readHeader(resp.Body, header)
+	if load := headerLoadOf(req); load != nil && resp.StatusCode == http.StatusOK {
+		return nil, readHeader(resp.Body, &load.header)
 	}
 
 	body, err := bufferResponse(req, resp)
 	if err != nil {
 		return nil, err
 	}
-	return resp, checkAvailable(resp, body)
+	if err := checkAvailable(resp, body); err != nil {
+		return nil, err
+	}
+	return resp, checkBadRequest(resp, body)
 }
 
 // errNoCatalog means that the server has no /v1/config endpoint for this URI and warehouse.

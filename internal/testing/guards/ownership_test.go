@@ -26,7 +26,7 @@ var ownershipGuards = []guard{
 	},
 	{
 		name:        "an outage does not hide a second name from the purge",
-		file:        "internal/catalog/list.go",
+		file:        "internal/catalog/loaderror.go",
 		snippet:     "{ return errors.Is(err, target) })",
 		replacement: "{ return true })",
 		test:        "TestCatalogSearch_SecondNameHoldsTheTrash",
