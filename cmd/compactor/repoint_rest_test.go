@@ -7,6 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/catalog"
+	"compactor/internal/result"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -110,8 +113,17 @@ func TestRepoint_ReportsAnOverwrittenCommit(t *testing.T) {
 	require.NotZero(t, u.runCommand(commands[1]).code)
 	require.NotZero(t, u.runOnTable("orphans", "--older-than", "0s", "--"+riskFlag).code)
 
-	_, wayBack, _ := strings.Cut(problem.Action, "get its commit back: ")
-	u.follow([]string{wayBack})
+	// The way back gives up a later commit, so the printed command only names that commit.
+	later := tabletest.Append(t, u.load(), tabletest.SequentialRows(950, 1))
+	require.Contains(t, problem.Action, "gives up every commit that the table has had without it")
+	_, preview, _ := strings.Cut(problem.Action, "once you remove --dry-run: ")
+	r = u.runCommand(preview)
+	require.Zero(t, r.code, r.stdout)
+	require.Contains(t, r.step(t).Repair.GivenUp, result.NewCommit(later.CurrentSnapshot()))
+	require.Equal(t, later.MetadataLocation(), u.load().MetadataLocation())
+	require.Contains(t, u.runOnTable("check").stdout, " --dry-run")
+
+	u.follow([]string{strings.TrimSuffix(preview, " --dry-run")})
 	require.Equal(t, rows, tabletest.Rows(t, u.load()))
 }
 
@@ -178,4 +190,37 @@ func TestCheck_RESTCatalogGetsACommandToRepoint(t *testing.T) {
 	report := u.runOnTable("check").stdout
 	require.Regexp(t, grantsWarning+".*--repoint-to '?"+expired, report)
 	require.NotContains(t, report, "purging")
+}
+
+// Unity Catalog deletes the files of a dropped managed table, and rejects a registration with overwrite.
+func TestRepoint_DropsOnlyWhereFilesAreKnownToStay(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		config string
+		drops  int
+	}{
+		"Unity Catalog":  {config: `{"defaults": {}, "overrides": {"prefix": "catalogs/lake"}}`},
+		"another server": {config: `{"defaults": {"prefix": "catalogs/lake"}, "overrides": {}}`},
+		"Polaris":        {config: `{"defaults": {"default-base-location": "s3://b"}, "overrides": {"prefix": "catalogs/lake"}}`, drops: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t)
+			first := tabletest.AppendFiles(t, f.create(), 1, 2)
+			last := tabletest.AppendFiles(t, first, 1, 2)
+			checktest.Open(t, last).Remove(last.MetadataLocation())
+
+			f.catalog.Handle(testenv.Rule{Match: testenv.MethodPath("", "/v1/config"), Action: testenv.RespondWithoutForward(http.StatusOK, c.config)})
+			f.catalog.Handle(testenv.Rule{Before: func(r *http.Request) { r.URL.Path = strings.Replace(r.URL.Path, "/catalogs/lake", "", 1) }})
+
+			r := f.runOnTable("repair", "--repoint-to", first.MetadataLocation())
+			require.Equal(t, c.drops, f.catalog.Count(isDrop), r.stdout)
+			if c.drops == 0 {
+				require.Equal(t, 3, r.code, r.stdout)
+				require.Contains(t, r.step(t).Reason, catalog.DropManual)
+				return
+			}
+			require.Equal(t, tabletest.Rows(t, first), tabletest.Rows(t, f.load()))
+		})
+	}
 }

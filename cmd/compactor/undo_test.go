@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -14,10 +13,10 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/testing/storetest"
 	"compactor/internal/testing/tabletest"
 )
 
@@ -228,18 +227,14 @@ func TestUndo_CatalogWithoutOverwrite(t *testing.T) {
 
 	refused := u.compactor(append(shellWords(t, undo.Commands[0]), "-o", "json")...)
 	require.Equal(t, 3, refused.code, refused.stdout)
-	require.Contains(t, refused.step(t).Reason, "PyIceberg's drop_table")
-	require.Contains(t, refused.step(t).Reason, "register_table with "+undo.MetadataFile)
+	require.Contains(t, refused.step(t).Reason, catalog.DropManual)
+	require.Contains(t, refused.step(t).Reason, undo.MetadataFile)
+	require.NotContains(t, refused.stdout, "drop_table")
 	require.Equal(t, expired, u.load().MetadataLocation())
 	require.Zero(t, u.catalog.Count(isDrop))
 
-	ctx := storetest.Context(t.Context(), u.directCatalog.Store())
-	client := u.directCatalog.Client().(interface {
-		RegisterTable(context.Context, table.Identifier, string) (*table.Table, error)
-	})
-	require.NoError(t, u.directCatalog.Client().DropTable(ctx, u.ident))
-	_, err := client.RegisterTable(ctx, u.ident, undo.MetadataFile)
-	require.NoError(t, err)
+	u.dropEntry()
+	u.register(undo.MetadataFile)
 	u.follow(undo.Commands[1:])
 	u.requireUndone()
 }

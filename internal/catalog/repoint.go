@@ -13,9 +13,9 @@ import (
 	"compactor/internal/tablename"
 )
 
-// UnregisterAdvice is the only way to remove a table's entry that a message may suggest. An engine's DROP TABLE can
-// delete every file, even without PURGE: Trino's does, and Lakekeeper purges unless the request says otherwise.
-const UnregisterAdvice = "call PyIceberg's drop_table, which asks the catalog not to purge, and never an engine's DROP TABLE, which can delete the files"
+// DropManual is the section of the manual on removing a table's entry. A message may only point there, and must never
+// suggest a drop: some catalogs and engines delete a dropped table's files, even if the request asks them not to.
+const DropManual = `"Remove a catalog entry" in docs/reference/removal.md`
 
 // ErrNotOverwritten means that a REST catalog has refused to replace a table's entry, and has changed nothing.
 var ErrNotOverwritten = errors.New("the catalog did not replace the table's entry")

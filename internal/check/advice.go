@@ -57,7 +57,7 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 	case f.Kind == StalePointer && f.mayHaveFailed:
 		return "if the commit failed, run " + ownership.DiscardCommand(r.commands, r.Table, f.File) + "; if the catalog lost it, " + r.repoint(f.File)
 	case f.Kind == StalePointer:
-		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repoint(f.File)
+		return "if writers use another name or catalog, use that entry; if the catalog lost commits, " + r.repointTo(f)
 	case f.Kind == HistoryGap:
 		return r.closeGap()
 	case f.Kind == UnfinishedRepair:
@@ -222,9 +222,27 @@ func (r *Report) orRollBack(branch Ref) string {
 
 // repoint tells the operator how to point the catalog at a metadata file.
 func (r *Report) repoint(file string) string {
-	command := "run " + r.command("repair") + textfmt.Flag("repoint-to", file)
-	if r.repointCaveat == "" {
-		return command
+	return r.withRepointCaveat("run " + r.command("repair") + textfmt.Flag("repoint-to", file))
+}
+
+// repointTo is like repoint for the file of a StalePointer, which may lack the table's latest commits.
+func (r *Report) repointTo(f Finding) string {
+	if f.isFork {
+		return r.withRepointCaveat(RepointToFork(r.command("repair"), f.File))
 	}
-	return "stop the writers (" + r.repointCaveat + "), and " + command
+	return r.repoint(f.File)
+}
+
+func (r *Report) withRepointCaveat(advice string) string {
+	if r.repointCaveat == "" {
+		return advice
+	}
+	return "stop the writers (" + r.repointCaveat + "), and " + advice
+}
+
+// RepointToFork tells the operator how to get back the commits of a metadata file that does not descend from the table's
+// current version. repair is the command that repairs the table. The advice ends with a command that changes nothing.
+func RepointToFork(repair, file string) string {
+	return "decide which commits to keep: repointing to that file gives up every commit that the table has had without it; " +
+		"this command lists them, and repoints once you remove --dry-run: " + repair + textfmt.Flag("repoint-to", file) + " --dry-run"
 }

@@ -124,6 +124,7 @@ func findUnknownCommits(storage *store.FS, files []store.Object, latest *table.T
 
 		parent := v.Log[len(v.Log)-1]
 		committedElsewhere := ownership.WasCommittedElsewhere(parent, known[path.Base(parent.MetadataFile)], knownSinceMs)
+		subject.isFork = !slices.ContainsFunc(v.Log, func(e table.MetadataLogEntry) bool { return path.Base(e.MetadataFile) == current })
 		switch {
 		case committedElsewhere && v.UpdatedMs >= meta.LastUpdatedMillis():
 			return []Finding{subject.problem(StalePointer, "it has newer commits than %s, to which the catalog points", current)}

@@ -130,6 +130,7 @@ type Finding struct {
 
 	maybeOverwritten bool // the file may be at fault instead of its entry
 	mayHaveFailed    bool // the file is a single commit that the catalog lacks
+	isFork           bool // the file does not descend from the table's current version
 	isRewrite        bool // a replace snapshot added the file, and its parent is retained
 	replacesFiles    bool // the commit that added the file removed rows, which a rollback brings back
 	listsDeletes     bool // the file is a delete manifest

@@ -58,6 +58,10 @@ func (c *Cleanup) LacksRoomForCommit(ctx context.Context, tbl *table.Table) bool
 	if err != nil || c.opts.isForbidden(files) {
 		return false
 	}
+	return lacksRoomForCommit(ctx, files, tbl)
+}
+
+func lacksRoomForCommit(ctx context.Context, files *store.FS, tbl *table.Table) bool {
 	size, err := files.Size(tbl.MetadataLocation())
 	return err == nil && trash.New(files, tbl).LacksRoom(ctx, size+commitMargin)
 }

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 	icecat "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
@@ -49,6 +49,7 @@ type importers struct {
 
 	users      map[string]bool // the names of the tables for which a file was kept
 	unreadable []string        // the names of the tables that are unreadable, and not known to use this table
+	doubt      string          // a failure that may have hidden an importer, as in ownership.Neighbors.Doubt
 }
 
 func newImporters(owner *ownership.Checker, files *store.FS, tbl *table.Table, dryRun bool) *importers {
@@ -65,8 +66,9 @@ func (im *importers) use(ctx context.Context, file string) (bool, error) {
 		return isUsed, err
 	}
 
-	idents, err := im.owner.Importers(ctx, im.tbl)
+	idents, doubt, err := im.owner.Importers(ctx, im.tbl)
 	if err == nil {
+		im.doubt = cmp.Or(doubt, im.doubt)
 		err = im.readTables(ctx, idents)
 	}
 	if err != nil {
@@ -172,7 +174,7 @@ func (im *importers) readTables(ctx context.Context, idents []table.Identifier) 
 	// or references a file in a location that the operator has added. Such a file alone does not put a table in the
 	// record, because many tables may write to that location.
 	var names, unreadable []string
-	var blocked error
+	var blocker *ownership.Imports
 	for _, imports := range read {
 		isUnreadable := imports.Err != nil && !errors.Is(imports.Err, icecat.ErrNoSuchTable) && !errors.Is(imports.Err, icecat.ErrNoSuchNamespace)
 		mayStillUse := isUnreadable || slices.ContainsFunc(im.locations, imports.Uses)
@@ -181,21 +183,41 @@ func (im *importers) readTables(ctx context.Context, idents []table.Identifier) 
 			names = append(names, imports.Table)
 		}
 		switch {
-		case isUnreadable && isUser: // The cause is not wrapped, because its class says nothing about this table.
-			blocked = fmt.Errorf("table %s has imported files of this table and is unreadable (%s), so no data file is removed; "+
-				"repair that table, or %s: %w", imports.Table, outcome.OneLine(imports.Err), catalog.UnregisterAdvice, outcome.ErrSkipped)
+		case isUnreadable && isUser:
+			blocker = imports
 		case isUnreadable:
 			unreadable = append(unreadable, imports.Table)
+			if ownership.IsDoubt(imports.Err, im.tbl) {
+				im.doubt = "table " + imports.Table + " could not be read"
+			}
 		}
 	}
 	im.save(ctx, names)
-	if blocked != nil {
-		return blocked
+	if blocker != nil {
+		return im.blockedBy(ctx, blocker)
 	}
 
 	im.read = slices.DeleteFunc(read, func(imports *ownership.Imports) bool { return imports.IsEmpty() })
 	im.unreadable = unreadable
 	return nil
+}
+
+// blockedBy returns the ErrSkipped for a recorded table that is unreadable. It does not wrap the cause, whose class says
+// nothing about this table.
+func (im *importers) blockedBy(ctx context.Context, imports *ownership.Imports) error {
+	fix := "repair that table: " + textfmt.Command(ctx, "check", imports.Table) + " --all-snapshots"
+
+	// The next run would record a table again whose readable part references this table. And the other names in the
+	// record may be all that protects their tables.
+	switch {
+	case imports.Uses(im.tbl.Location()):
+	case len(im.recorded) == 1:
+		fix += "; or, only if it no longer needs the files, delete the record " + im.record.Path()
+	default:
+		fix += "; or, only if it no longer needs the files, remove its name from the record " + im.record.Path()
+	}
+	return outcome.Mark(outcome.ErrSkipped, fmt.Errorf("table %s has imported files of this table and is unreadable (%s), so no data file is removed; %s",
+		imports.Table, outcome.OneLine(imports.Err), fix))
 }
 
 // save makes the record list names, unless it already does. A failure is ignored: without the record, the files are

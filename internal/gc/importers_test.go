@@ -273,3 +273,29 @@ func TestImporters_KeepFilesInAllowedLocation(t *testing.T) {
 	_, err := f.Apply(maintenance.ExpireOptions{})
 	require.ErrorContains(t, err, "table ns.importer has imported files")
 }
+
+// The advice must end the error, and must not expose the files of other importers.
+func TestImporters_AdviceAboutAnUnreadableTable(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	_, files := importOneFile(f, asURI)
+	mustExpire(f, maintenance.ExpireOptions{})
+	record := f.Load().Location() + "/_compactor/importers.json"
+	f.AgeAllFiles()
+
+	f.Commit.Catalog = unreadableImporter{f.Catalog, storetest.ErrInjected}
+	_, err := f.Apply(maintenance.OrphanOptions{})
+	require.ErrorContains(t, err, "delete the record "+record)
+	require.NotContains(t, err.Error(), "drop")
+
+	second := f.Sibling("second")
+	second.CreateTable(second.Ident)
+	second.Import(tabletest.Files(t, f.Load())...)
+	writeRecord(f, "importers.json", []string{"ns.importer", "ns.second"})
+	_, err = f.Apply(maintenance.OrphanOptions{})
+	require.ErrorContains(t, err, "remove its name from the record "+record)
+
+	writeRecord(f, "importers.json", []string{"ns.second"})
+	f.TrashOrphans()
+	require.NoFileExists(t, files[0])
+}

@@ -85,7 +85,11 @@ func DeleteOldMetadata(ctx context.Context, owner *ownership.Checker, base *tabl
 	}
 	searchCtx, cancelSearch := context.WithTimeout(ctx, duplicateSearchTimeout)
 	defer cancelSearch()
-	if neighbors, err := others.searchCatalog(searchCtx); err != nil || neighbors.Doubt != "" {
+	_, err = others.searchCatalog(searchCtx)
+	if searchCtx.Err() != nil || others.doubt() != "" {
+		return nil // The trouble is another table's.
+	}
+	if err != nil {
 		return err
 	}
 	return failureOf(others.delete(ctx, own))

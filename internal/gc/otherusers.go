@@ -96,6 +96,15 @@ func (u *otherUsers) searchCatalog(ctx context.Context) (_ *ownership.Neighbors,
 	return u.neighbors, nil
 }
 
+// doubt describes a failure that may have hidden a user from the questions so far, or returns "". A file that nobody
+// was found to need must then remain restorable for longer; see PurgeTrash.
+func (u *otherUsers) doubt() string {
+	if u.neighbors != nil && u.neighbors.Doubt != "" {
+		return u.neighbors.Doubt
+	}
+	return u.importers.doubt
+}
+
 // retain replaces the snapshots whose files the caller keeps anyway, and adds lost refs that the cleanup record may
 // lack. Later questions read the files of the unresolved versions, the lost refs and the neighbors again.
 func (u *otherUsers) retain(snapshots []table.Snapshot, lost []namedRef) {

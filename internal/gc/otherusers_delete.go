@@ -32,6 +32,15 @@ func (u *otherUsers) moveToTrash(ctx context.Context, bin *trash.Trash, paths []
 	return append(kept, bin.Move(ctx, unused, sizes, gracePeriod)...)
 }
 
+// deleteUnlessInDoubt is like delete, but moves the files to the trash if a failure may have hidden one of their users.
+func (u *otherUsers) deleteUnlessInDoubt(ctx context.Context, paths []string) []store.DeleteFailure {
+	unused, kept := u.partition(ctx, paths)
+	if u.doubt() == "" {
+		return append(kept, u.delete(ctx, unused)...)
+	}
+	return append(kept, u.moveToTrash(ctx, trash.New(u.storage, u.tbl), unused, nil, trash.DefaultGracePeriod)...)
+}
+
 // partition separates the files that nobody else needs from the others.
 func (u *otherUsers) partition(ctx context.Context, paths []string) (unused []string, kept []store.DeleteFailure) {
 	for _, path := range paths {
@@ -56,13 +65,16 @@ func failureOf(remaining []store.DeleteFailure) error {
 	return &store.DeleteError{Failed: failed}
 }
 
-// purge deletes the due files of bin, except for the only copy of a file that the table or someone else needs.
-func (u *trashUsers) purge(ctx context.Context, bin *trash.Trash, o trash.PurgeOptions) (result.Purge, error) {
+// purge deletes the due files of the trash, except for the only copy of a file that the table or someone else needs, and
+// for the files that a doubt delays.
+func (u *trashUsers) purge(ctx context.Context) (result.Purge, error) {
+	o := trash.PurgeOptions{All: u.opts.All, GracePeriod: u.gracePeriod(), DryRun: u.opts.DryRun, Budget: u.opts.Budget}
 	o.IsReferenced = func(path string) (bool, error) {
-		if o.DryRun && u.isEstimate {
+		if o.DryRun && u.opts.MetadataOnly {
 			return false, nil
 		}
 		return u.reference(ctx, path)
 	}
-	return bin.Purge(ctx, o)
+	o.MustWait = u.mustWait
+	return u.bin.Purge(ctx, o)
 }

@@ -22,6 +22,9 @@ const (
 	// maxCatalogLag is how long a catalog is assumed to serve an outdated version at most. It applies only if storage
 	// cannot show whether a version is outdated.
 	maxCatalogLag = time.Hour
+	// maxDoubtWait is how long the files of a rejected commit wait for the end of a doubt about other tables. They then go
+	// to the trash.
+	maxDoubtWait = 24 * time.Hour
 	// maxRejectedAge is how long a rejected commit stays in the record. Its files are then left to orphan removal.
 	maxRejectedAge = 7 * 24 * time.Hour
 )
@@ -75,8 +78,8 @@ func readRejected(ctx context.Context, tbl *table.Table) (record records.Record,
 //
 // A file that someone else needs stays, and becomes an orphan.
 //
-// The files bypass the trash, as after a conflict, and the claim is not needed, because no commit can add them anymore.
-// They are deleted before their entry, so the next run finishes an interrupted call.
+// Unless other tables could not be examined, the files bypass the trash, as after a conflict. The claim is not needed,
+// because no commit can add them anymore. They are deleted before their entry, so the next run finishes an interrupted call.
 func DeleteRejected(ctx context.Context, owner *ownership.Checker, tbl *table.Table, runID string) (deleted int, _ error) {
 	// A table that has taken the name and the location of a renamed table references none of that table's files.
 	isDue := func(c records.RejectedCommit) bool {
@@ -102,7 +105,7 @@ func DeleteRejected(ctx context.Context, owner *ownership.Checker, tbl *table.Ta
 		}
 	}
 
-	failures := evidence.others.delete(ctx, dead)
+	failures := evidence.others.deleteUnlessInDoubt(ctx, dead)
 	deleted = len(dead) - len(failures)
 	switch err := failureOf(failures); {
 	case err != nil || len(open) == len(commits):
@@ -122,7 +125,6 @@ type rejectionEvidence struct {
 	guestDirs  []string // where other tables store files inside the table's location
 
 	mayBeOutdated bool // storage cannot rule out that the catalog has a later version than current
-	isInDoubt     bool // an outage may hide a second name of the table
 }
 
 func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*rejectionEvidence, error) {
@@ -156,7 +158,6 @@ func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*reje
 	if err != nil {
 		return nil, err
 	}
-	e.isInDoubt = neighbors.Doubt != ""
 	for _, guest := range neighbors.Guests(e.current, []string{e.current.Location()}) {
 		e.guestDirs = append(e.guestDirs, guest.Dir)
 	}
@@ -167,7 +168,8 @@ func readRejectionEvidence(ctx context.Context, owner *ownership.Checker) (*reje
 // the commit itself.
 func (e *rejectionEvidence) mustWait(ctx context.Context, c records.RejectedCommit) bool {
 	isTooRecent := e.mayBeOutdated && time.Since(c.RejectedAt) < maxCatalogLag
-	return e.isInDoubt || isTooRecent || slices.ContainsFunc(c.Files, func(path string) bool {
+	awaitsDoubt := e.others.doubt() != "" && time.Since(c.RejectedAt) < maxDoubtWait
+	return awaitsDoubt || isTooRecent || slices.ContainsFunc(c.Files, func(path string) bool {
 		who, _ := e.others.recordedUserOf(ctx, path) // An error also selects a user.
 		return who == otherCatalog
 	})

@@ -23,17 +23,23 @@ type Purge struct {
 	Purged      int   `json:"purged"` // a dry run only counts them
 	PurgedBytes int64 `json:"purged_bytes"`
 	Needed      int   `json:"needed,omitempty"` // kept, because a table references them
+	// Delayed counts the files that stay past their grace period, because another table that may need them could not be
+	// read. Note then says which table, and for how long.
+	Delayed int    `json:"delayed,omitempty"`
+	Note    string `json:"-"`
 }
 
-// Status returns the status of a step that has purged these files, given its status without them.
-func (p Purge) Status(status outcome.Status, dryRun bool) outcome.Status {
+// AddTo adds the purge to the status and the notes of its step.
+func (p Purge) AddTo(s *Step, dryRun bool) {
+	if p.Note != "" {
+		s.Notes = append(s.Notes, p.Note)
+	}
 	switch {
-	case p.Purged == 0 || status != outcome.NothingToDo:
-		return status
+	case p.Purged == 0 || s.Status != outcome.NothingToDo:
 	case dryRun:
-		return outcome.Planned
+		s.Status = outcome.Planned
 	default:
-		return outcome.Done
+		s.Status = outcome.Done
 	}
 }
 

@@ -18,6 +18,9 @@ import (
 // purgeBatchSize is how many objects of the trash a purge collects in memory before it deletes them.
 const purgeBatchSize = 4000
 
+// DoubtFactor is how many grace periods a file stays in the trash if it is in doubt whether a table needs it.
+const DoubtFactor = 2
+
 // Budget limits the number of deletes in a run. gc.Budget implements it.
 type Budget interface {
 	// Reserve deducts up to n deletes, and returns how many the caller may attempt.
@@ -39,6 +42,9 @@ type PurgeOptions struct {
 	// IsReferenced reports whether a table references the file that was at path. If so, and the file is missing, its
 	// copy is kept. It is called only for files that would otherwise be purged, and an error stops the purge.
 	IsReferenced func(path string) (bool, error)
+	// MustWait, if not nil, reports whether an object is left to a later purge although IsReferenced has found no table
+	// that needs it. isOverdue is true once DoubtFactor times its grace period has passed, and always with All.
+	MustWait func(isOverdue bool) bool
 }
 
 // purge holds the state of one call to Trash.Purge, which deletes the objects of the trash whose grace period has
@@ -96,7 +102,7 @@ func (p *purge) scan(ctx context.Context) error {
 	}
 	p.dueRuns = slices.DeleteFunc(runs, func(dir store.Object) bool {
 		r, ok := parseRun(path.Base(dir.Path))
-		return !ok || !p.isDue(r, r.started, dir.ListedAt)
+		return !ok || !p.hasWaited(1, r, r.started, dir.ListedAt)
 	})
 	if len(p.dueRuns) == 0 {
 		return nil
@@ -106,7 +112,7 @@ func (p *purge) scan(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !p.isDue(o.run, o.ModTime, o.ListedAt) {
+		if !p.hasWaited(1, o.run, o.ModTime, o.ListedAt) {
 			continue
 		}
 
@@ -124,6 +130,10 @@ func (p *purge) scan(ctx context.Context) error {
 			p.rep.Needed += needed
 			continue
 		}
+		if p.opts.MustWait != nil && p.opts.MustWait(p.hasWaited(DoubtFactor, o.run, o.ModTime, o.ListedAt)) {
+			p.rep.Delayed += len(files)
+			continue
+		}
 
 		p.due = append(p.due, dueObject{o, len(files)})
 		if len(p.due) == purgeBatchSize {
@@ -135,18 +145,18 @@ func (p *purge) scan(ctx context.Context) error {
 	return nil
 }
 
-// isDue reports whether an object that the run r has put in the trash may be purged. modified is the object's
-// modification time, and now is the time of the listing, both by the store's clock. With PurgeOptions.All, every object
-// is due. Otherwise, an object with unknown times is never due.
+// hasWaited reports whether an object that the run r has put in the trash has been there for the given number of grace
+// periods. modified is the object's modification time, and now is the time of the listing, both by the store's clock.
+// The result is always true with PurgeOptions.All. Otherwise, it is false for an object with unknown times.
 //
 // The grace period must have passed both since the run started and since the object was modified. Neither is enough
 // alone: the start comes from a client's clock, and a hard link keeps the time of the original file. For example, a run
 // starts on January 1 at 12:00 with a grace period of 7 days, and writes a copy at 14:00. That copy is due on January 8
 // at 14:00.
-func (p *purge) isDue(r run, modified, now time.Time) bool {
+func (p *purge) hasWaited(periods int, r run, modified, now time.Time) bool {
 	hasAge := !modified.IsZero() && !now.IsZero()
 	age := min(now.Sub(r.started), now.Sub(modified))
-	return p.opts.All || (hasAge && age >= cmp.Or(r.gracePeriod, p.opts.GracePeriod))
+	return p.opts.All || (hasAge && age/time.Duration(periods) >= cmp.Or(r.gracePeriod, p.opts.GracePeriod))
 }
 
 // countNeeded returns how many of the files a table references, although they are missing from their original paths. A

@@ -6,7 +6,6 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
-	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
@@ -57,7 +56,7 @@ func rejectCopy(tbl *table.Table, files *store.FS, deletes bool) error {
 
 		// The log of a table that has moved may name a location that the job can no longer read.
 		v, err := metadatafile.ReadHeader(files, file)
-		if err != nil && !catalog.IsLastingError(err) && !isOnOtherService(err, tbl) {
+		if err != nil && IsDoubt(err, tbl) {
 			return err
 		}
 		if v != nil && v.BelongsTo(tbl) && MetadataIsOutsideLocation(file, v.Location, v.Properties) {

@@ -77,18 +77,19 @@ func spellings(location string) []tablepath.Path {
 // Importers returns the other tables that may reference files of tbl. They are the tables with a name mapping, which
 // add_files, snapshot and migrate set, and those of Neighbors.Writers. Unless the run covers the whole catalog, it examines
 // only the likeliest tables of a large catalog, and the tables that the run has loaded (the scope Nearest). It fails only
-// if ctx ends.
-func (c *Checker) Importers(ctx context.Context, tbl *table.Table) ([]table.Identifier, error) {
+// if ctx ends. doubt is the Neighbors.Doubt of that search.
+func (c *Checker) Importers(ctx context.Context, tbl *table.Table) (_ []table.Identifier, doubt string, _ error) {
 	if err := c.opts.Index.loadWholeCatalog(ctx, c.opts.Catalog); err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	n, err := c.opts.Index.search(ctx, c.opts.Catalog, tbl.Identifier(), Nearest)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
+	n.recordFailures(tbl)
 
 	isWriter := writesInto(tbl)
-	return n.find(tbl, func(e *entry) bool { return e.hasNameMapping || isWriter(e) }), nil
+	return n.find(tbl, func(e *entry) bool { return e.hasNameMapping || isWriter(e) }), n.Doubt, nil
 }
 
 // Writers returns the other tables that have a write path in the location of tbl, but outside their own location.

@@ -81,6 +81,7 @@ type entry struct {
 	err         error             // why the table could not be loaded
 
 	hasNameMapping bool // the table may have imported files
+	isLate         bool // a search would have loaded the table, but ran out of time
 }
 
 func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
@@ -98,7 +99,9 @@ func newEntry(ident table.Identifier, h *metadatafile.Header) *entry {
 func (e *entry) name() string { return tablename.String(e.ident) }
 
 // isPending reports whether the table is known only by name, because no attempt to load it has finished.
-func (e *entry) isPending() bool { return e.directories == nil && e.err == nil }
+func (e *entry) isPending() bool { return !e.isLoaded() && e.err == nil }
+
+func (e *entry) isLoaded() bool { return e.directories != nil }
 
 // Add records a table that the caller has loaded, so that searches for tables that share files need not load it again.
 func (idx *Index) Add(tbl *table.Table) {
@@ -278,6 +281,7 @@ func (idx *Index) load(ctx context.Context, cat Catalog, pending []*entry, scope
 	started := time.Now()
 	return parallel.ForEach(ctx, max(searchConcurrency, idx.Concurrency), pending, func(ctx context.Context, i int, e *entry) error {
 		if scope == Nearest && time.Since(started) > searchTimeout {
+			pending[i] = &entry{ident: e.ident, isLate: true}
 			return nil
 		}
 		loadCtx, cancel := context.WithTimeout(ctx, loadTimeout)

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"compactor/internal/catalog"
 	"compactor/internal/iceberg/history"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/store/tablepath"
@@ -37,8 +39,11 @@ type Neighbors struct {
 	// SecondName is the name of another catalog entry for the same table, which uses the same files, or "" if none was
 	// found.
 	SecondName string
-	// Doubt describes an outage that may have hidden a second catalog entry for the table from the search, or is "".
+	// Doubt describes a failure that may have hidden a user of the table's files from the search, or is "". See IsDoubt.
+	// It can last forever, so nothing may wait for its end without a limit.
 	Doubt string
+	// LostMetadata has the names of the tables that do not load because of their metadata file, by that file's location.
+	LostMetadata map[string]string
 	// Gaps holds sentences for the report that say which tables the search has not examined.
 	Gaps []string
 
@@ -50,8 +55,8 @@ type Neighbors struct {
 
 // SecondNameFix tells the operator what to do about a table that is registered in the catalog under two names. See
 // Neighbors.SecondName.
-const SecondNameFix = "if both names are needed, or one is a link to the other, set the table property gc.enabled=false under both, " +
-	"and --exclude the name that writers do not use; otherwise remove the unused name: " + catalog.UnregisterAdvice
+const SecondNameFix = "set the table property gc.enabled=false under both names, which ends expiration and orphan removal for the table, " +
+	"and --exclude the name that writers do not use; dropping a name can delete the files of both, so first read " + catalog.DropManual
 
 // Search looks in the catalog for other tables that use tbl's files. scope says how much of the catalog it covers. It
 // returns an error only if ctx ends. Tables that cannot be listed or loaded are reported in Neighbors.Gaps. If the
@@ -65,44 +70,64 @@ func (idx *Index) Search(ctx context.Context, cat Catalog, tbl *table.Table, sco
 		return nil, fmt.Errorf("search the catalog for tables that share files with %s: %w", tablename.Of(tbl), err)
 	}
 
-	// Missing permissions and corrupt tables are lasting traits of a catalog. Only an outage is a doubt, because
-	// it hides a table that the search would have examined at any other time.
-	isOutage := func(err error) bool { return !catalog.IsLastingError(err) && !isOnOtherService(err, tbl) }
+	n.recordFailures(tbl)
+	for _, e := range n.entries {
+		if e.isLoaded() && isSecondName(ctx, cat, tbl, e) {
+			n.SecondName = e.name()
+			break
+		}
+	}
+	return n, context.Cause(ctx)
+}
+
+// recordFailures sets Doubt, LostMetadata and Gaps, which describe what the search for the neighbors of tbl has missed.
+func (n *Neighbors) recordFailures(tbl *table.Table) {
 	if len(n.listErrs) > 0 {
 		n.Gaps = append(n.Gaps, "some tables could not be listed to check for shared files: "+outcome.OneLine(n.listErrs[0]))
 	}
-	if slices.ContainsFunc(n.listErrs, isOutage) {
+	if slices.ContainsFunc(n.listErrs, func(err error) bool { return IsDoubt(err, tbl) }) {
 		n.Doubt = "the catalog failed to list its tables"
 	}
 
-	// Look for a second name among the loaded tables. A table that was dropped since the listing is not a gap.
-	var failed, unavailable []string
+	// A table that was dropped since the listing is not a gap, and neither is a table of another format.
+	var failed, doubtful []string
 	isPartial := !n.isListed
+	n.LostMetadata = map[string]string{}
 	for _, e := range n.entries {
 		switch {
 		case e.isPending():
 			isPartial = true
-		case errors.Is(e.err, icecat.ErrNoSuchTable):
-		case e.err != nil:
-			failed = append(failed, e.name())
-			if isOutage(e.err) {
-				unavailable = append(unavailable, e.name())
+			if e.isLate {
+				n.Doubt = cmp.Or(n.Doubt, "the catalog was too slow to load its tables")
 			}
-		case n.SecondName == "" && isSecondName(ctx, cat, tbl, e):
-			n.SecondName = e.name()
+		case e.err == nil, errors.Is(e.err, icecat.ErrNoSuchTable), errors.Is(e.err, catalog.ErrNotIceberg):
+		default:
+			failed = append(failed, e.name())
+			if IsDoubt(e.err, tbl) {
+				doubtful = append(doubtful, e.name())
+			}
+			if lost, ok := errors.AsType[*catalog.MetadataFileError](e.err); ok {
+				n.LostMetadata[lost.Location] = e.name()
+			}
 		}
 	}
 
 	if len(failed) > 0 {
 		n.Gaps = append(n.Gaps, fmt.Sprintf("%s could not be loaded to check for shared files, such as %s", textfmt.Count(len(failed), "other table"), slices.Min(failed)))
 	}
-	if len(unavailable) > 0 {
-		n.Doubt = "table " + slices.Min(unavailable) + " is unavailable"
+	if len(doubtful) > 0 {
+		n.Doubt = "table " + slices.Min(doubtful) + " could not be loaded"
 	}
 	if isPartial {
 		n.Gaps = append(n.Gaps, "the search for tables that share files was partial and covered the nearest tables; compactor check --all covers all")
 	}
-	return n, context.Cause(ctx)
+}
+
+// IsDoubt reports whether err, the failure to list, load or read other tables than tbl, may have hidden a table that
+// uses tbl's files. It is false if the other table is known to be denied, missing, corrupt or unsupported, because no
+// later search would see more.
+func IsDoubt(err error, tbl *table.Table) bool {
+	return !catalog.IsLastingError(err) && !errors.Is(err, manifest.ErrCorrupt) && !isOnOtherService(err, tbl)
 }
 
 // Search looks in the catalog for other tables that use tbl's files, like Index.Search. It returns ErrSkipped if the

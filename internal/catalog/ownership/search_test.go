@@ -81,9 +81,12 @@ func TestCatalogSearch_SecondNameHoldsTheTrash(t *testing.T) {
 			f.AgeTrash(steptest.TenDays)
 			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
 			require.ErrorContains(t, err, "other.alias")
+			require.ErrorContains(t, err, "compactor restore")
 			f.Commit.Catalog = &failing
-			_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
-			require.ErrorContains(t, err, "compactor restore", "another outage does not hide it again")
+			f.AgeTrash(3 * steptest.TenDays)
+			rep, err = f.Apply(maintenance.ExpireOptions{RetainLast: 1})
+			require.NoError(t, err)
+			require.Contains(t, rep.Notes[0], "a table has recently needed files of the trash", "another outage does not hide it again")
 			_, err = f.Apply(maintenance.RestoreOptions{AllRuns: true})
 			require.NoError(t, err)
 			require.Subset(t, f.AllFiles(), before)
@@ -146,16 +149,26 @@ func TestCatalogSearch_LogsNoWarningsAboutOtherTables(t *testing.T) {
 	require.Contains(t, log.String(), "ignoring storage setting")
 }
 
-func TestCatalogSearch_OutageStopsDiscard(t *testing.T) {
+// A table that never loads must not block the repair, so the trash protects an entry that an outage has hidden.
+func TestCatalogSearch_DiscardDuringAnOutageCanBeUndone(t *testing.T) {
 	f := steptest.New(t, steptest.Options{})
+	f.UseTrash()
 	f.CreateWithFiles(2)
 	ahead := tabletest.AppendFiles(t, f.InSecondCatalog().Load(), 1, 2).MetadataLocation()
 	f.RegisterMetadata(table.Identifier{"other", "alias"}, ahead)
 	f.Commit.Catalog = &otherTablesFail{Catalog: f.Catalog, own: f.Ident, loadErr: rest.ErrServiceUnavailable}
 
-	_, err := f.Apply(maintenance.RepairOptions{DiscardCommits: []string{ahead}})
-	require.ErrorContains(t, err, "other.alias is unavailable")
-	require.Empty(t, f.TrashFiles())
+	rep, err := f.Apply(maintenance.RepairOptions{DiscardCommits: []string{ahead}})
+	require.NoError(t, err)
+	require.Contains(t, rep.Notes[0], "other.alias")
+
+	f.Commit.Catalog = f.Catalog
+	f.AgeTrash(3 * steptest.TenDays)
+	_, err = f.Apply(maintenance.ExpireOptions{RetainLast: 10})
+	require.ErrorContains(t, err, "the only copy of the metadata file of table other.alias")
+	_, err = f.Apply(maintenance.RestoreOptions{AllRuns: true})
+	require.NoError(t, err)
+	require.FileExists(t, strings.TrimPrefix(ahead, "file://"))
 }
 
 // fakeCatalog lists any number of unrelated tables, followed by one that matters.
@@ -294,6 +307,10 @@ func TestIndex_FindsSecondName(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			cat := &fakeCatalog{names: siblings, other: far, beforeHeader: func(ctx context.Context) { _ = backoff.Wait(ctx, time.Second) }}
 			require.Equal(t, "zz.zz", search(t, &ownership.Index{}, cat, own, ownership.Complete).SecondName)
+
+			require.Empty(t, search(t, &ownership.Index{}, cat, own, ownership.Nearest).Doubt, "the limit on requests is no failure")
+			cat.names = siblings[:200]
+			require.Contains(t, search(t, &ownership.Index{}, cat, own, ownership.Nearest).Doubt, "too slow")
 		})
 	})
 

@@ -163,11 +163,10 @@ func (c *Checker) FindDiscardable(ctx context.Context, tbl *table.Table, names [
 		}
 	}
 
-	// Another entry that points to a discarded file would no longer load, so search the whole catalog.
-	neighbors, err := c.Search(ctx, tbl, Complete)
-	if err == nil && neighbors.Doubt != "" {
-		return nil, fmt.Errorf("%s, so another entry may point to %s; try again later, or, if you know that none does, delete the file: %w",
-			neighbors.Doubt, textfmt.JoinTruncated(found), outcome.ErrSkipped)
+	// Another entry that points to a discarded file would no longer load, so search the whole catalog. A doubt does not
+	// stop the operator's request: the files go to the trash, which is not purged while an entry points to one of them.
+	if _, err := c.Search(ctx, tbl, Complete); err != nil {
+		return nil, err
 	}
-	return found, err
+	return found, nil
 }

@@ -88,8 +88,9 @@ func failedToRead(err error, location string) bool {
 	return !isDenied && strings.Contains(err.Error(), location)
 }
 
-// Repoint registers the table with overwrite, right after it has confirmed the entry. If the server cannot overwrite,
-// Repoint drops and registers a table that does not load, to which no writer can commit, and leaves any other table alone.
+// Repoint registers the table with overwrite, right after it has confirmed the entry. If the server cannot overwrite, but
+// keeps the files of a dropped table, Repoint drops and registers a table that does not load, to which no writer can
+// commit. It leaves any other table alone.
 func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, target *table.Table) error {
 	loads, err := b.confirmLocation(ctx, a.Ident, from)
 	if err != nil {
@@ -106,7 +107,7 @@ func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, 
 	// either: with soft deletion, the dropped table keeps its UUID, and the registration fails.
 	status := int(overwrite.Status.Load())
 	cannotOverwrite := !isLakekeeper(b.config) && (lacksOverwrite(status, err) || (!loads && failedToRead(err, from)))
-	if cannotOverwrite && !loads {
+	if cannotOverwrite && !loads && b.keepsDroppedFiles() {
 		return b.dropAndRegister(ctx, a, from, target.MetadataLocation())
 	}
 
@@ -115,14 +116,23 @@ func (b *backend) Repoint(ctx context.Context, a *catalog.Attempt, from string, 
 	switch {
 	case cannotOverwrite:
 		return fmt.Errorf("%w, because it cannot register a table with overwrite (%w); if it is backed by a SQL, Glue or Hive catalog, configure that "+
-			"catalog instead; otherwise stop the writers and repeat this command; only if it prints this message again, %s, "+
-			"and then call register_table with %s: %w",
-			catalog.ErrNotOverwritten, err, catalog.UnregisterAdvice, target.MetadataLocation(), outcome.ErrSkipped)
+			"catalog instead; otherwise do not drop the table before you have read %s, which says where and how %s can be registered: %w",
+			catalog.ErrNotOverwritten, err, catalog.DropManual, target.MetadataLocation(), outcome.ErrSkipped)
 	case status == http.StatusConflict:
 		return fmt.Errorf("%w (%w); if the table is protected, turn its protection off for the repair, and do not drop it: %w",
 			catalog.ErrNotOverwritten, err, outcome.ErrSkipped)
 	}
 	return err //nolint:wrapcheck // The caller wraps the error.
+}
+
+// keepsDroppedFiles reports whether the server is known to leave the files of a dropped table alone unless it is asked
+// to purge. Those are Nessie, Polaris, and the servers without a path prefix, such as Iceberg's reference server. Unity
+// Catalog deletes the files of a managed table in any case, and always has a prefix.
+func (b *backend) keepsDroppedFiles() bool {
+	isNessie := b.server.Overrides["nessie.is-nessie-catalog"] == "true"
+	isPolaris := b.server.Defaults["default-base-location"] != ""
+	isUnity := strings.Contains(b.settings.URI, "/unity-catalog/")
+	return !isUnity && (isNessie || isPolaris || b.config["prefix"] == "")
 }
 
 // lacksOverwrite reports whether the response to a registration shows that the server does not implement overwrite.

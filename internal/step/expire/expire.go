@@ -162,7 +162,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 		err = cmp.Or(e.purge(ctx, tbl), err)
 	}
 	details.Files.Trash.Purge = e.purged
-	committer.Result.Status = e.purged.Status(committer.Result.Status, o.DryRun)
+	e.purged.AddTo(&committer.Result, o.DryRun)
 	committer.Result.Notes = append(committer.Result.Notes, e.cleanup.Notes()...)
 	rep, err := committer.End(ctx, e.reportOutside(err))
 

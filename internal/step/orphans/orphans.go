@@ -37,7 +37,7 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o gc.OrphanOp
 		err = purgeErr
 	}
 	committer.Result.Orphans.Trash.Purge = purged
-	committer.Result.Status = purged.Status(committer.Result.Status, o.DryRun)
+	purged.AddTo(&committer.Result, o.DryRun)
 	return committer.End(ctx, err)
 }
 

@@ -18,7 +18,6 @@ import (
 	"compactor/internal/store"
 	"compactor/internal/store/tableio"
 	"compactor/internal/store/tablepath"
-	"compactor/internal/textfmt"
 )
 
 // overwriteSearchTimeout limits the search for an overwritten commit, which a signal does not interrupt.
@@ -124,7 +123,7 @@ func (w *overwriteWatch) report(ctx context.Context, committer *commit.Committer
 		rep.Remaining = append(rep.Remaining, newProblem(check.Finding{
 			Kind: check.StalePointer, Severity: check.Error, FileType: check.MetadataFile, File: v.Path,
 			Message: "a writer committed it during the repair, and the table now lacks that commit",
-		}, "stop the writers, and skip the other commands of an undo; unless that writer reported a failure, get its commit back: "+
-			committer.Command("repair")+textfmt.Flag("repoint-to", v.Path)))
+		}, "stop the writers, and skip the other commands of an undo; unless that writer reported a failure, "+
+			check.RepointToFork(committer.Command("repair"), v.Path)))
 	}
 }

@@ -33,7 +33,7 @@ const (
 	Imported Name = "imported.json"
 	// Repair lists the IDs of the unreadable snapshots that a repair is about to expire.
 	Repair Name = "repair.json"
-	// TrashHold is empty. It exists while a second registration of the table may need the files of the trash.
+	// TrashHold is empty. Its modification time is when a purge last found a table that needs files of the trash.
 	TrashHold Name = "trash-hold"
 )
 

@@ -200,8 +200,8 @@ var repairGuards = []guard{
 	{
 		name:        "a table that loads is never dropped",
 		file:        "internal/catalog/rest/repoint.go",
-		snippet:     `if cannotOverwrite && !loads {`,
-		replacement: `if cannotOverwrite {`,
+		snippet:     `if cannotOverwrite && !loads && `,
+		replacement: `if cannotOverwrite && `,
 		test:        "TestUndo_CatalogWithoutOverwrite",
 		pkg:         "cmd/compactor",
 	},
