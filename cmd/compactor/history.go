@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
 	"time"
@@ -13,15 +12,12 @@ import (
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
-	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/inspect"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
 	"compactor/internal/runner"
-	"compactor/internal/store"
-	"compactor/internal/tablename"
 )
 
 // defaultOverviewPeriod is how far back the history of several tables reaches by default. It covers the last nightly run.
@@ -84,16 +80,8 @@ func listHistories(ctx context.Context, r *runner.Runner, tables runner.Tables, 
 	if err != nil {
 		return nil, err
 	}
-	idents := selection.Chosen
-	histories, errs := make([]inspect.History, len(idents)), make([]error, len(idents))
-	sharing := r.Budget.ShareForReading(len(idents))
-	sharing.ForEach(ctx, len(idents), nil, func(i int, isAlone bool) bool {
-		memory := sharing.Memory
-		if isAlone {
-			memory = r.Budget.Memory
-		}
-		histories[i], errs[i] = historyOf(ctx, r, idents[i], since, memory)
-		return !errors.Is(errs[i], store.ErrReadLimit)
+	histories := r.ReadTables(ctx, selection, func(ctx context.Context, ident table.Identifier, a runner.Allowance) (inspect.History, error) {
+		return historyOf(ctx, r, ident, since, a.Memory)
 	})
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -101,19 +89,13 @@ func listHistories(ctx context.Context, r *runner.Runner, tables runner.Tables, 
 
 	all := inspect.Histories{Since: since, Tables: []inspect.History{}}
 	var worst error
-	fail := func(name string, err error) {
-		all.Failed = append(all.Failed, inspect.Failure{Table: name, Error: report.TableError(name, err)})
-		worst = outcome.MostSevere(worst, err)
-	}
-	for _, f := range selection.Failures {
-		fail(f.Name, f.Err)
-	}
-	for i, ident := range idents {
-		switch err := errs[i]; {
-		case err == nil:
-			all.Tables = append(all.Tables, histories[i])
-		case selection.IsNamed(ident) || (!runner.LacksBranch(err) && catalog.LimitationOf(err) == "" && !r.WasDropped(ctx, ident, err)):
-			fail(tablename.String(ident), err)
+	for _, h := range histories {
+		switch {
+		case h.Err == nil:
+			all.Tables = append(all.Tables, h.Value)
+		case h.Omission == nil:
+			all.Failed = append(all.Failed, inspect.Failure{Table: h.Name, Error: report.TableError(h.Name, h.Err)})
+			worst = outcome.MostSevere(worst, h.Err)
 		}
 	}
 	all.ExitCode = cmdline.ExitCode(worst)

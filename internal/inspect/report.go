@@ -14,7 +14,7 @@ type Report struct {
 	Error    string         `json:"error,omitempty"` // failure to write the HTML report
 }
 
-// SkippedTable is a table that --all or a glob selected, but that lacks the branch.
+// SkippedTable is a table that --all or a glob selected, but that lacks the branch or has another limitation.
 type SkippedTable struct {
 	Table  string `json:"table"`
 	Reason string `json:"reason"`

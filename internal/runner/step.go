@@ -177,7 +177,7 @@ func (t Target) wasDroppedDuringStep(ctx context.Context, stepErr error) bool {
 	}
 	current, err := t.Runner.Catalog.LoadTable(ctx, t.Table.Identifier())
 	if err != nil {
-		return !t.named && t.Runner.WasDropped(ctx, t.Table.Identifier(), err)
+		return !t.named && t.Runner.wasDropped(ctx, t.Table.Identifier(), err)
 	}
 	return catalog.IdentityOf(t.Table).Verify(current) != nil
 }

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/catalog"
@@ -63,16 +61,11 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 			continue
 		}
 
-		// Load the table and resolve its policy. It is not a failure if a table that was only listed has been dropped,
-		// or if a scheduled run meets a limitation.
+		// Load the table and resolve its policy.
 		done, err := r.refresh(ctx, &tgt, ident, op)
 		out.Steps = append(out.Steps, done...)
-		if !j.selection.IsNamed(ident) && r.WasDropped(ctx, ident, err) {
-			out.Steps = append(out.Steps, notStarted(op, result.TableDropped))
-			break
-		}
-		if limitation := catalog.LimitationOf(err); limitation != "" && !j.Explicit {
-			out.Steps = append(out.Steps, result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: err.Error(), Limitation: limitation})
+		if rep, isSkipped := r.skipUnloadable(ctx, ident, j, op, err); isSkipped {
+			out.Steps = append(out.Steps, rep)
 			break
 		}
 		if err = outcome.WithCancelCause(ctx, err); err != nil {
@@ -140,6 +133,24 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 	return out, errs
 }
 
+// skipUnloadable returns the result of op for a table that has failed to load with loadErr, unless that is a failure. A
+// scheduled run skips a table with a limitation even if it names the table. The command of a single step never does,
+// and leaves out only the listed names that have no Iceberg table.
+func (r *Runner) skipUnloadable(ctx context.Context, ident table.Identifier, j Job, op Operation, loadErr error) (_ result.Step, isSkipped bool) {
+	omission := r.omissionOf(ctx, j.selection, ident, loadErr)
+	if limitation := catalog.LimitationOf(loadErr); limitation != "" {
+		omission = &Omission{Limitation: limitation}
+	}
+
+	switch {
+	case omission == nil || (j.Explicit && !omission.IsAbsent):
+		return result.Step{}, false
+	case omission.Limitation == "":
+		return notStarted(op, result.TableDropped), true
+	}
+	return result.Step{Step: op.Traits().Name, Status: outcome.Skipped, Reason: loadErr.Error(), Limitation: omission.Limitation}, true
+}
+
 // explainLostMetadata wraps loadErr, the error of loading a table, in ErrBroken if the store confirms that the table's
 // metadata file is missing or corrupt. Otherwise it returns loadErr unchanged.
 func (r *Runner) explainLostMetadata(ctx context.Context, ident table.Identifier, loadErr error) error {
@@ -198,20 +209,4 @@ func (r *Runner) refresh(ctx context.Context, tgt *Target, ident table.Identifie
 		*tgt, err = r.Load(ctx, ident)
 	}
 	return done, err
-}
-
-// WasDropped reports whether a table failed to load with loadErr only because it was dropped. That is the case if the
-// catalog reports no such table, and a new listing of the namespace does not contain the table either.
-func (r *Runner) WasDropped(ctx context.Context, ident table.Identifier, loadErr error) bool {
-	if !errors.Is(loadErr, icebergcatalog.ErrNoSuchTable) {
-		return false
-	}
-
-	namespace := strings.Join(ident[:len(ident)-1], ".")
-	for found, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool { return strings.HasPrefix(namespace+".", strings.Join(ns, ".")+".") }) {
-		if err != nil || slices.Equal(found, ident) {
-			return false
-		}
-	}
-	return true
 }

@@ -92,30 +92,30 @@ func (m *Maintainer) Check(ctx context.Context, tables Tables, o CheckOptions) (
 
 	doc := report.Checks{Program: "compactor", Version: version.Get().Version, At: r.Started, Tables: []check.Report{}}
 	var errs []error
-	fail := func(name string, err error) {
-		doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(err.Error())})
-		doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: check.Report{Table: name}, Err: err})
-		errs = append(errs, outcome.WithCancelCause(ctx, err))
+	read := func(ctx context.Context, ident table.Identifier, a runner.Allowance) (check.Report, error) {
+		rep, err := checkTable(ctx, r, ident, options, a)
+		switch {
+		case !a.IsAlone && check.LacksMemory(rep, err):
+			return rep, store.ErrReadLimit
+		case isEncrypted(rep) && !selection.IsNamed(ident):
+			return rep, outcome.WithLimitation(outcome.LimitationEncryption, outcome.ErrSkipped)
+		}
+		return rep, err
 	}
-	for _, failure := range selection.Failures {
-		fail(failure.Name, failure.Err)
-	}
-
-	// A table that only a glob or All has selected is not a failure if it was dropped since the listing, or if a
-	// limitation prevents its check.
-	reports, tableErrs := checkTables(ctx, r, selection.Chosen, options)
-	for n, ident := range selection.Chosen {
-		switch rep, err := reports[n], tableErrs[n]; {
-		case !selection.IsNamed(ident) && r.WasDropped(ctx, ident, err):
-		case !selection.IsNamed(ident) && checkLimitation(rep, err) != "":
+	for _, t := range r.ReadTables(ctx, selection, read) {
+		switch {
+		case t.Omission != nil && t.Omission.IsAbsent:
+		case t.Omission != nil:
 			doc.Unsupported++
-			r.Log.Info().Str("table", tablename.String(ident)).Str("limitation", string(checkLimitation(rep, err))).Msg("table cannot be checked")
-		case err != nil:
-			fail(tablename.String(ident), err)
+			r.Log.Info().Str("table", t.Name).Str("limitation", string(t.Omission.Limitation)).Msg("table cannot be checked")
+		case t.Err != nil:
+			doc.Failed = append(doc.Failed, inspect.Failure{Table: t.Name, Error: redact.String(t.Err.Error())})
+			doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: check.Report{Table: t.Name}, Err: t.Err})
+			errs = append(errs, outcome.WithCancelCause(ctx, t.Err))
 		default:
-			doc.Tables = append(doc.Tables, rep)
-			doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: rep})
-			errs = append(errs, checkOutcome(rep))
+			doc.Tables = append(doc.Tables, t.Value)
+			doc.Outcomes = append(doc.Outcomes, report.CheckedTable{Report: t.Value})
+			errs = append(errs, checkOutcome(t.Value))
 		}
 	}
 
@@ -149,35 +149,10 @@ func (r CheckReport) Details() *report.Checks { return r.raw }
 // MarshalJSON returns the JSON report of "compactor check", or null if the check did not start.
 func (r CheckReport) MarshalJSON() ([]byte, error) { return marshalRedacted(r.raw) }
 
-// checkTables checks many small tables at a time, and each large table alone. It returns the results of checkTable in the
-// order of idents.
-func checkTables(ctx context.Context, r *runner.Runner, idents []table.Identifier, o check.Options) ([]check.Report, []error) {
-	reports := make([]check.Report, len(idents))
-	errs := make([]error, len(idents))
-	r.Progress.SetTables(len(idents))
-
-	sharing := r.Budget.ShareForReading(len(idents))
-	r.Index.Concurrency = sharing.Tables // The other tables wait while a search loads the catalog.
-	sharing.ForEach(ctx, len(idents), nil, func(n int, isAlone bool) (isDone bool) {
-		o := o
-		o.Memory = sharing.Memory
-		if isAlone {
-			o.Memory = r.Budget.Memory - runner.BaseMemory
-		}
-		reports[n], errs[n] = checkTable(ctx, r, idents[n], o, isAlone)
-		if !isAlone && (errors.Is(errs[n], store.ErrReadLimit) || check.LacksMemory(reports[n], errs[n])) {
-			return false
-		}
-		r.Progress.NextTable()
-		return true
-	})
-	return reports, errs
-}
-
 // checkTable loads and checks one table. Problems of the table are findings in the report, and an error means that the
 // table could not be checked. A table that fails to load because its metadata file is missing or corrupt also gets a
-// report. Unless isAlone is true, a table that is too large for o.Memory fails with store.ErrReadLimit.
-func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o check.Options, isAlone bool) (check.Report, error) {
+// report. Unless a.IsAlone is true, a table that is too large for a.Memory fails with store.ErrReadLimit.
+func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o check.Options, a runner.Allowance) (check.Report, error) {
 	task := r.Progress.StartPhase(tablename.String(ident)+" check", "loading")
 	defer task.Done()
 
@@ -190,13 +165,10 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 		}
 		return tableio.WithLocations(tbl, r.Locations(ident)), nil
 	}
-	memory := o.Memory
-	if isAlone {
-		memory = r.Budget.Memory
-	}
-	t, err := r.LoadWithin(ctx, ident, memory)
-	if !isAlone {
-		fits := err == nil && t.ManifestsFit(ctx, memory) && (o.ReadData == 0 || t.DataFits(memory))
+	o.Memory = min(a.Memory, r.Budget.Memory-runner.BaseMemory)
+	t, err := r.LoadWithin(ctx, ident, a.Memory)
+	if !a.IsAlone {
+		fits := err == nil && t.ManifestsFit(ctx, a.Memory) && (o.ReadData == 0 || t.DataFits(a.Memory))
 		if errors.Is(err, store.ErrReadLimit) || (err == nil && !fits) {
 			return check.Report{}, store.ErrReadLimit
 		}
@@ -216,15 +188,9 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	return rep, err
 }
 
-// checkLimitation returns the limitation, such as encryption, that has prevented the check of a healthy table, or "" if
-// there is none. rep and err are the results of checkTable. Check skips such a table unless the caller named it,
-// because it would otherwise fail every scheduled check.
-func checkLimitation(rep check.Report, err error) outcome.Limitation {
-	isEncrypted := slices.ContainsFunc(rep.Findings, func(f check.Finding) bool { return errors.Is(f.Err, check.ErrEncrypted) })
-	if isEncrypted && rep.Status == check.Incomplete {
-		return outcome.LimitationEncryption
-	}
-	return catalog.LimitationOf(err)
+// isEncrypted reports whether only encryption has prevented the check of a table.
+func isEncrypted(rep check.Report) bool {
+	return rep.Status == check.Incomplete && slices.ContainsFunc(rep.Findings, func(f check.Finding) bool { return errors.Is(f.Err, check.ErrEncrypted) })
 }
 
 // checkOutcome converts the status of a checked table to the error that determines the exit code: ErrBroken for a

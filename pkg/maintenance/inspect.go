@@ -108,7 +108,7 @@ func (r InspectReport) WriteHTML(w io.Writer) error {
 
 // Inspect reports the health of tables and what Run would do. It reads only metadata, and acquires no claim. It
 // continues after a table fails, and returns the most severe error of any table. The report is valid even with an
-// error.
+// error. A table that only a glob or All selects is skipped if it has been dropped, or has a limitation such as encryption.
 func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOptions) (rep InspectReport, err error) {
 	defer markStopped(ctx, &err)
 	r, err := m.newRun(o)
@@ -126,27 +126,17 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 
 	doc := &inspect.Report{Program: "compactor", Version: version.Get().Version, At: r.Budget.Now().UTC(), Tables: []inspect.Health{}}
 	var errs []error
-	for _, failure := range selection.Failures {
-		doc.Failed = append(doc.Failed, inspect.Failure{Table: failure.Name, Error: redact.String(failure.Err.Error())})
-		errs = append(errs, failure.Err)
-	}
-
-	// A table that is encrypted or lacks the requested branch is only skipped, unless the caller named that table.
-	healths, tableErrs := inspector{r, o}.inspectConcurrently(ctx, selection.Chosen)
-	for n, ident := range selection.Chosen {
-		h, err := healths[n], tableErrs[n]
-		name := tablename.String(ident)
-		isSkipped := runner.LacksBranch(err) || outcome.LimitationOf(err) == outcome.LimitationEncryption
-		if isSkipped && !selection.IsNamed(ident) {
-			doc.Skipped = append(doc.Skipped, inspect.SkippedTable{Table: name, Reason: err.Error()})
-			continue
+	for _, t := range r.ReadTables(ctx, selection, inspector{r, o}.read) {
+		switch {
+		case t.Omission != nil && t.Omission.IsAbsent:
+		case t.Omission != nil:
+			doc.Skipped = append(doc.Skipped, inspect.SkippedTable{Table: t.Name, Reason: redact.String(t.Err.Error())})
+		case t.Err != nil:
+			doc.Failed = append(doc.Failed, inspect.Failure{Table: t.Name, Error: redact.String(report.TableError(t.Name, t.Err))})
+			errs = append(errs, t.Err)
+		default:
+			doc.Tables = append(doc.Tables, t.Value)
 		}
-		if err != nil {
-			doc.Failed = append(doc.Failed, inspect.Failure{Table: name, Error: redact.String(report.TableError(name, err))})
-			errs = append(errs, err)
-			continue
-		}
-		doc.Tables = append(doc.Tables, h)
 	}
 
 	if ctx.Err() != nil {
@@ -170,41 +160,25 @@ type inspector struct {
 	opts   InspectOptions
 }
 
-// inspectConcurrently inspects the tables, and returns an inspect.Health and an error for each, in the order of idents.
-// If ctx ends, the remaining tables get the zero value and no error.
-func (i inspector) inspectConcurrently(ctx context.Context, idents []table.Identifier) ([]inspect.Health, []error) {
-	healths := make([]inspect.Health, len(idents))
-	errs := make([]error, len(idents))
-	i.runner.Progress.SetTables(len(idents))
+// read loads and inspects one table. It returns store.ErrReadLimit if the table must be read alone.
+func (i inspector) read(ctx context.Context, ident table.Identifier, a runner.Allowance) (inspect.Health, error) {
+	if ctx.Err() != nil {
+		return inspect.Health{}, context.Cause(ctx)
+	}
+	tgt, err := i.runner.LoadWithin(ctx, ident, a.Memory)
+	if err != nil {
+		return inspect.Health{}, err
+	}
+	if !a.IsAlone && !tgt.ManifestsFit(ctx, a.Memory) {
+		return inspect.Health{}, store.ErrReadLimit
+	}
 
-	sharing := i.runner.Budget.ShareForReading(len(idents))
-	sharing.ForEach(ctx, len(idents), nil, func(n int, isAlone bool) (isDone bool) {
-		healths[n], errs[n] = inspect.Health{}, nil
-		if ctx.Err() != nil {
-			return true
-		}
-		memory := sharing.Memory
-		if isAlone {
-			memory = i.runner.Budget.Memory
-		}
-
-		tgt, err := i.runner.LoadWithin(ctx, idents[n], memory)
-		if !isAlone && (errors.Is(err, store.ErrReadLimit) || (err == nil && !tgt.ManifestsFit(ctx, memory))) {
-			return false
-		}
-		errs[n] = err
-		if err == nil {
-			healths[n], errs[n] = i.inspectTable(ctx, tgt, memory)
-		}
-
-		// An orphan estimate that was skipped for a reason other than a limitation may only have lacked memory.
-		if o := healths[n].Orphans; !isAlone && o != nil && o.Reason != "" && o.Limitation == "" {
-			return false
-		}
-		i.runner.Progress.NextTable()
-		return true
-	})
-	return healths, errs
+	// An orphan estimate that was skipped for a reason other than a limitation may only have lacked memory.
+	h, err := i.inspectTable(ctx, tgt, a.Memory)
+	if o := h.Orphans; !a.IsAlone && o != nil && o.Reason != "" && o.Limitation == "" {
+		return h, store.ErrReadLimit
+	}
+	return h, err
 }
 
 // inspectTable measures the health of one loaded table on its policy's branch, and predicts what each step of a

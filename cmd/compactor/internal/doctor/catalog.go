@@ -61,8 +61,10 @@ func (d *doctor) checkTable(ctx context.Context, cat *catalog.Catalog) {
 				d.fail(componentCatalog, "tables", fmt.Errorf("list tables: %w", err), "grant these credentials permission to list namespaces and tables")
 				return
 			}
-			ident = first
-			break
+			if _, err := cat.LoadHeader(ctx, first); !errors.Is(err, catalog.ErrNotIceberg) {
+				ident = first
+				break
+			}
 		}
 	}
 	if ident == nil {
