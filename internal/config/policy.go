@@ -114,6 +114,7 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 	p := c.Defaults
 	origins := map[string]Origin{}
 	owner, invalid := policyOfProperties(props)
+	unclear := owner.addForeignRetention(props, c.Defaults)
 	for _, k := range policyKeys() {
 		o := c.origins["defaults."+k.name]
 		switch {
@@ -135,6 +136,13 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 		if c.Matches(t.Match, table) {
 			applyTablePolicy(&p, origins, t)
 			bookmarkKeys = append(bookmarkKeys, t.BookmarkKeyList()...)
+		}
+	}
+
+	// The meaning of another tool's property does not matter if a flag or an entry decides its key.
+	for _, v := range unclear {
+		if o := origins[v.Key]; o == c.origins["defaults."+v.Key] && o.Kind != FromFlag {
+			invalid = append(invalid, v)
 		}
 	}
 
@@ -277,8 +285,8 @@ func (k *key) property(props map[string]string) (name, raw string, ok bool) {
 // assignProperty stores a property in p and validates it. Iceberg's own properties have no limits in
 // Iceberg Java, so a positive value outside the key's range is valid too.
 func (k *key) assignProperty(p *Policy, name, raw string) error {
-	if err := limits.PropertySetting().Check(int64(len(raw))); err != nil {
-		return fmt.Errorf("the value %w", err)
+	if err := checkPropertySize(raw); err != nil {
+		return err
 	}
 
 	isIcebergs := name != propertyName(k.name)
@@ -287,10 +295,7 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 		if err != nil || n < 0 {
 			return fmt.Errorf("%q is not a number of milliseconds", raw)
 		}
-
-		// Huge values, which conventionally mean "never", are clamped to 100 years.
-		maxMillis := int64(36500 * day / time.Millisecond)
-		return parseInto(k.field(p), Retention(time.Duration(min(n, maxMillis))*time.Millisecond).String())
+		return parseInto(k.field(p), retentionOf(float64(n), time.Millisecond).String())
 	}
 	if n, err := strconv.ParseInt(raw, 10, 64); isIcebergs && err == nil && n > 0 {
 		if low, ok := k.parseBound(k.low); ok && float64(n) < low {
@@ -305,6 +310,14 @@ func (k *key) assignProperty(p *Policy, name, raw string) error {
 		return err
 	}
 	return k.check(k.field(p))
+}
+
+// checkPropertySize returns an error if the value of a table property is too long to be a setting.
+func checkPropertySize(raw string) error {
+	if err := limits.PropertySetting().Check(int64(len(raw))); err != nil {
+		return fmt.Errorf("the value %w", err)
+	}
+	return nil
 }
 
 func tableEntryKeys() []*key {

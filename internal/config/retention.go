@@ -43,6 +43,7 @@ func (t *TablePolicy) retainsMore(k *key, p Policy) bool {
 func (c *Config) ShortenedRetention(table string, props map[string]string, step string, applied Policy) (notes []string) {
 	resolved, origins, _ := c.resolve(table, props)
 	owner, _ := policyOfProperties(props)
+	_ = owner.addForeignRetention(props, applied) // CheckTable reports the violations.
 	for _, k := range policyKeys() {
 		if !appliesTo(step, k.name) || !owner.retainsMore(k, applied) {
 			continue

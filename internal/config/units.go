@@ -90,6 +90,17 @@ func parseRetention(raw string) (Retention, error) {
 	return Retention(d), err
 }
 
+// maxRetention is 100 years. It replaces the larger values of table properties, which conventionally mean "forever".
+const maxRetention = Retention(36500 * day)
+
+// retentionOf returns n times unit, but at most maxRetention. It rounds a fraction up, so 1.5 days become 2 days.
+func retentionOf(n float64, unit time.Duration) Retention {
+	if n >= float64(time.Duration(maxRetention)/unit) {
+		return maxRetention
+	}
+	return Retention(time.Duration(math.Ceil(n)) * unit)
+}
+
 // String formats r in a form that is valid for a Retention.
 func (r Retention) String() string {
 	return bareMinutes.ReplaceAllString(Duration(r).String(), "${1}min")
