@@ -48,6 +48,16 @@ func (l policyLake) rename(from, to string) {
 
 func (l policyLake) runAll() execution { return l.compactor("run", "--all", "-c", l.config) }
 
+// requireQuietRuns checks that two scheduled runs succeed and print nothing. The second run has the hints of the first.
+func (l policyLake) requireQuietRuns() {
+	l.t.Helper()
+	for range 2 {
+		r := l.compactor("run", "--all", "--quiet", "-c", l.config)
+		require.Empty(l.t, r.stdout+r.stderr)
+		require.Zero(l.t, r.code)
+	}
+}
+
 func (l policyLake) snapshotsOf(name string) int {
 	l.ident = strings.Split(name, ".")
 	return len(l.load().Metadata().Snapshots())

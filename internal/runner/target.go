@@ -167,10 +167,11 @@ func (t Target) OriginOf(key string) config.Origin {
 	return t.Runner.Config.OriginFor(policyName(t.Table.Identifier()), t.Table.Properties(), key)
 }
 
-// ShortenedRetention returns a note for the report about each setting of the named step, such as expire.older_than,
-// with which t.Policy retains less than the table's properties ask for.
-func (t Target) ShortenedRetention(step string) []string {
-	return t.Runner.Config.ShortenedRetention(policyName(t.Table.Identifier()), t.Table.Properties(), step, t.Policy)
+// RetentionNotes returns a note for the report about each setting of the named step, such as expire.older_than, with
+// which t.Policy retains less than the table's properties ask for, or that comes from a property of another tool.
+func (t Target) RetentionNotes(step string) []string {
+	cfg, name, props := t.Runner.Config, policyName(t.Table.Identifier()), t.Table.Properties()
+	return append(cfg.ShortenedRetention(name, props, step, t.Policy), cfg.ForeignRetention(name, props, step, t.Policy)...)
 }
 
 // warnAboutProperties logs the table properties that are invalid or not fully honored. A run calls it at most once per

@@ -160,7 +160,7 @@ func (op expireOp) Run(ctx context.Context, t runner.Target) (result.Step, error
 		t.Policy.Expire.OlderThan = config.Retention(time.Since(o.Cutoff).Truncate(time.Second))
 	}
 	if len(o.SnapshotIDs) == 0 {
-		rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepExpire)...)
+		rep.Notes = append(rep.Notes, t.RetentionNotes(result.StepExpire)...)
 		rep.Expire.Retention = maxSnapshotAge(t).String()
 	}
 	return explained(t, rep, err)

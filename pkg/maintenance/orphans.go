@@ -158,7 +158,7 @@ func (op orphansOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 	if rep.Orphans != nil {
 		rep.Orphans.MinAge = o.OlderThan
 	}
-	rep.Notes = append(rep.Notes, t.ShortenedRetention(result.StepOrphans)...)
+	rep.Notes = append(rep.Notes, t.RetentionNotes(result.StepOrphans)...)
 	return explained(t, rep, err)
 }
 
