@@ -35,7 +35,7 @@ func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.
 			}
 		}
 		if len(found) == 0 {
-			r.unmatched = append(r.unmatched, pattern)
+			r.unmatched = append(r.unmatched, config.NearMiss{Kind: config.Typo, Pattern: pattern, Entry: entry})
 			return
 		}
 
@@ -85,7 +85,8 @@ func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
 	if r.QuietWarnings {
 		log = log.Level(zerolog.WarnLevel)
 	}
-	for _, pattern := range r.unmatched {
+	for _, miss := range r.unmatched {
+		pattern := miss.Pattern
 		if !config.LooksMisspelled(pattern, policyName(t.Table.Identifier())) || r.wasWarned(unmatchedPattern(pattern)) {
 			continue
 		}

@@ -69,7 +69,7 @@ type Runner struct {
 	// nearMisses holds the patterns that were probably meant for a chosen table, but match none. Select sets it.
 	nearMisses []config.NearMiss
 	// unmatched holds the other patterns that match none of the tables that Select has named or listed.
-	unmatched []string
+	unmatched []config.NearMiss
 
 	// readOnly holds the tables that ColdFront has adopted read-only. Other systems write them without the claim, so
 	// the run treats them as disabled. FindReadOnlyTables sets it.
