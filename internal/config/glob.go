@@ -98,6 +98,11 @@ func (c *Config) isCatalogName(name string) bool {
 // LooksMisspelled reports whether pattern would match namespace.table without a typo in each of its names. A name with
 // other digits or another last character is more likely the next of a series, such as events_2028 or tenant_b.
 func LooksMisspelled(pattern, table string) bool {
+	return matchIgnoreCase(respell(pattern, table), table)
+}
+
+// respell replaces each name in pattern that looks like a typo with the corresponding name of namespace.table.
+func respell(pattern, table string) string {
 	digits := func(s string) string {
 		return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return !unicode.IsDigit(r) }), "")
 	}
@@ -109,7 +114,7 @@ func LooksMisspelled(pattern, table string) bool {
 			parts[i] = name
 		}
 	}
-	return matchIgnoreCase(strings.Join(parts, "."), table)
+	return strings.Join(parts, ".")
 }
 
 // CorrectTypo returns the pattern that matches namespace.table once a single slip in one of its names is corrected: two

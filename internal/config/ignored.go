@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -96,101 +95,13 @@ func (c *Config) CheckIgnored(table string, props map[string]string, step string
 		if !miss.Meant.Matches(table) {
 			continue
 		}
-		keys := c.keysChangedBy(miss.Entry, table, props)
-		if miss.Kind != OtherSyntax {
-			keys = c.keysKeepingMore(miss.Entry, keys, table, props)
-		}
-		if slices.ContainsFunc(keys, governsStep) {
-			found = append(found, miss.String())
+		keys := c.keysMissedBy(miss, table, props)
+		if slices.ContainsFunc(keys, func(key string) bool { return miss.stops(step, key) }) {
+			found = append(found, miss.describe(keys))
 		}
 	}
 	if len(found) == 0 {
 		return nil
 	}
 	return slices.Compact(found) //nolint:wrapcheck // It only removes duplicates.
-}
-
-// NearMiss is a pattern that matches no table, but was probably meant for one.
-type NearMiss struct {
-	Kind    MissKind
-	Pattern string
-	Meant   Reading
-	Example string       // a table that Meant matches
-	Entry   *TablePolicy // nil for an exclusion
-}
-
-// MissKind is the reason to believe that a pattern was meant for a table.
-type MissKind int
-
-// The kinds of NearMiss. A table that does not exist yet can explain the last two as well, so they stop only deletions,
-// and only those that the pattern would prevent.
-const (
-	OtherSyntax MissKind = iota // the pattern matches in another case or syntax; see Config.Readings
-	Typo                        // see CorrectTypo
-	Renamed                     // the pattern is the table's earlier name
-)
-
-func (n NearMiss) String() string {
-	source := "--exclude"
-	if n.Entry != nil {
-		source = n.Entry.Origin.String()
-	}
-	if n.Kind == Renamed {
-		return fmt.Sprintf("%s: %q matches no table, but is the earlier name of %s; write the new name, or remove the entry", source, n.Pattern, n.Example)
-	}
-	return fmt.Sprintf("%s: %q matches no table, but resembles %s; write namespace.table as the catalog spells it, or remove the pattern", source, n.Pattern, n.Example)
-}
-
-// keysKeepingMore returns those of changed, the result of keysChangedBy, with which entry would keep more snapshots or
-// files of the table. A key that governs every step is replaced with keyDeletions.
-func (c *Config) keysKeepingMore(entry *TablePolicy, changed []string, table string, props map[string]string) (keys []string) {
-	if slices.Contains(changed, keyDisabled) || slices.Contains(changed, keyBookmarks) {
-		return []string{keyDeletions}
-	}
-
-	p, _, _ := c.resolve(table, props)
-	p.Expire.Enabled, p.Orphans.Enabled = true, true // A command can run a step that the policy does not enable.
-	for _, k := range policyKeys() {
-		if slices.Contains(changed, k.name) && entry.retainsMore(k, p) {
-			keys = append(keys, k.name)
-		}
-	}
-	return keys
-}
-
-// NamedEntries returns the entries of the tables section that have no wildcard, and that have a say in what is deleted.
-func (c *Config) NamedEntries() (entries []*TablePolicy) {
-	for i, entry := range c.Tables {
-		governs := entry.Disabled
-		for key := range entry.Set {
-			governs = governs || governsDeletion(key) || key == keyBookmarks
-		}
-		if governs && !IsGlob(entry.Match) {
-			entries = append(entries, &c.Tables[i])
-		}
-	}
-	return entries
-}
-
-// keysChangedBy returns the keys that govern deletions, and that would get another value if entry matched the table. A
-// nil entry stands for an exclusion.
-func (c *Config) keysChangedBy(entry *TablePolicy, table string, props map[string]string) (keys []string) {
-	if entry == nil || entry.Disabled {
-		return []string{keyDisabled}
-	}
-
-	p, origins, _ := c.resolve(table, props)
-	corrected := p
-	applyTablePolicy(&corrected, origins, *entry)
-	for key := range entry.Set {
-		if key == keyDisabled || (!governsDeletion(key) && key != keyBookmarks) {
-			continue
-		}
-		// An entry that disables a step also stops "expire --all", which runs where the step is merely not enabled.
-		optsOut := strings.HasSuffix(key, ".enabled") && !enablesStep(&entry.Policy, key)
-		if optsOut || formatValue(fieldOf(&corrected, key)) != formatValue(fieldOf(&p, key)) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }

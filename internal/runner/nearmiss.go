@@ -23,15 +23,15 @@ func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.
 			return
 		}
 
-		var found []config.NearMiss
+		var found []resemblance
 		for _, reading := range r.Config.Readings(pattern) {
 			if i := slices.IndexFunc(s.Chosen, func(ident table.Identifier) bool { return reading.Matches(policyName(ident)) }); i >= 0 {
-				found = append(found, config.NearMiss{Pattern: pattern, Meant: reading, Example: tablename.String(s.Chosen[i]), Entry: entry})
+				found = append(found, resemblance{kind: config.OtherSyntax, meant: reading, ident: s.Chosen[i]})
 			}
 		}
 		for _, ident := range s.Chosen {
 			if meant := config.CorrectTypo(pattern, policyName(ident)); meant != "" {
-				found = append(found, config.NearMiss{Kind: config.Typo, Pattern: pattern, Meant: config.Reading{Glob: meant}, Example: tablename.String(ident), Entry: entry})
+				found = append(found, resemblance{kind: config.Typo, meant: config.Reading{Glob: meant}, ident: ident})
 			}
 		}
 		if len(found) == 0 {
@@ -39,12 +39,11 @@ func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.
 			return
 		}
 
-		hasTable, hasNamespace := r.lookUpPattern(ctx, pattern)
-		for _, miss := range found {
-			// archive.hr.people is a table that does not exist yet if there is a namespace archive.hr.
-			isFutureTable := miss.Meant.OmitsCatalog && hasNamespace
+		lookup := r.lookUpPattern(ctx, pattern)
+		for _, f := range found {
+			miss := config.NearMiss{Kind: f.kind, Pattern: pattern, Meant: f.meant, Example: tablename.String(f.ident), Entry: entry}
 			isKnown := slices.ContainsFunc(misses, func(m config.NearMiss) bool { return m.Entry == entry && m.Pattern == pattern && m.Meant == miss.Meant })
-			if !hasTable && !isFutureTable && !isKnown {
+			if !isKnown && !lookup.isForOthers(r.Config, f.ident) {
 				misses = append(misses, miss)
 			}
 		}
@@ -59,24 +58,46 @@ func (r *Runner) findNearMisses(ctx context.Context, s Selection, known []table.
 	return misses
 }
 
-// lookUpPattern reports whether a pattern matches any table of the catalog, and whether the part before its last dot
-// matches a namespace. What cannot be listed counts as absent, so that a doubt keeps the data.
-func (r *Runner) lookUpPattern(ctx context.Context, pattern string) (hasTable, hasNamespace bool) {
-	namespace := pattern[:max(0, strings.LastIndexByte(pattern, '.'))]
+// resemblance is a way in which a pattern could have been meant for the table ident.
+type resemblance struct {
+	kind  config.MissKind
+	meant config.Reading
+	ident table.Identifier
+}
+
+// patternLookup is what the catalog has for a pattern. What cannot be listed counts as absent, so that a doubt keeps the
+// data.
+type patternLookup struct {
+	namespace    string // the part of the pattern before its last dot
+	hasNamespace bool   // namespace matches a namespace
+	hasTable     bool   // the pattern matches a table
+}
+
+// isForOthers reports whether the pattern is meant for other tables than ident: it matches a table, or it names a
+// namespace that exists and does not contain ident. For example, log.* is no typo of logs.* if there is a namespace log,
+// and archive.hr.people does not mean hr.people if there is a namespace archive.hr.
+func (p patternLookup) isForOthers(cfg *config.Config, ident table.Identifier) bool {
+	return p.hasTable || (p.hasNamespace && !cfg.Matches(p.namespace+".*", policyName(ident)))
+}
+
+// lookUpPattern lists the namespaces in which a pattern could match a table.
+func (r *Runner) lookUpPattern(ctx context.Context, pattern string) patternLookup {
+	p := patternLookup{namespace: pattern[:max(0, strings.LastIndexByte(pattern, '.'))]}
 	for ident, err := range r.Catalog.Walk(ctx, func(ns table.Identifier) bool {
-		hasNamespace = hasNamespace || r.Config.Matches(namespace, policyName(ns))
+		p.hasNamespace = p.hasNamespace || r.Config.Matches(p.namespace, policyName(ns))
 		return canMatchWithin([]string{pattern}, ns)
 	}) {
 		if err == nil && r.Config.Matches(pattern, policyName(ident)) {
-			return true, true
+			p.hasTable = true
+			break
 		}
 	}
-	return false, hasNamespace
+	return p
 }
 
-// warnAboutResemblances logs the patterns that match no table but resemble this one, if op expires its snapshots. A table
-// that does not exist yet can have such a name too, so they stop no step. A typo can cost history, so --quiet does not
-// hide the warning.
+// warnAboutResemblances logs the patterns that match no table but resemble this one, if op expires its snapshots and the
+// pattern would prevent a deletion. A table that does not exist yet can have such a name too, so they stop no step. A
+// typo can cost history, so --quiet does not hide the warning.
 func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
 	if op.Traits().Name != result.StepExpire {
 		return
@@ -85,13 +106,15 @@ func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
 	if r.QuietWarnings {
 		log = log.Level(zerolog.WarnLevel)
 	}
+
+	ident := t.Table.Identifier()
 	for _, miss := range r.unmatched {
-		pattern := miss.Pattern
-		if !config.LooksMisspelled(pattern, policyName(t.Table.Identifier())) || r.wasWarned(unmatchedPattern(pattern)) {
+		isSuspect := config.LooksMisspelled(miss.Pattern, policyName(ident)) && r.Config.WouldKeepMore(miss, policyName(ident), t.Table.Properties())
+		if !isSuspect || r.wasWarned(unmatchedPattern(miss.Pattern)) {
 			continue
 		}
-		if hasTable, _ := r.lookUpPattern(ctx, pattern); !hasTable {
-			log.Warn().Str("glob", pattern).Str("table", t.Name).Msg("a pattern matches no table, but resembles one whose snapshots expire")
+		if !r.lookUpPattern(ctx, miss.Pattern).isForOthers(r.Config, ident) {
+			log.Warn().Str("glob", miss.Pattern).Str("table", t.Name).Msg("a pattern matches no table, but resembles one whose snapshots expire")
 		}
 	}
 }

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"path"
 	"slices"
 	"strings"
 
@@ -45,7 +46,7 @@ func (t Target) trackLookalikes(ctx context.Context, entries []*config.TablePoli
 		lookalike := knownName{Name: entry.Match, UUID: current.UUID}
 		isOthers := slices.Contains(t.hint.Lookalikes, lookalike)
 		if !isOthers {
-			isOthers, _ = t.Runner.lookUpPattern(ctx, entry.Match)
+			isOthers = t.Runner.lookUpPattern(ctx, entry.Match).hasTable
 		}
 		if isOthers {
 			lookalikes = append(lookalikes, lookalike)
@@ -79,18 +80,17 @@ func (t Target) trackName(ctx context.Context, j Job) {
 		isCurrent := r.Config.Matches(entry.Match, current.Name)
 		wasEarlier := h.Known.UUID == current.UUID && r.Config.Matches(entry.Match, h.Known.Name)
 		if h.Known == (knownName{}) {
-			wasEarlier = endsInName(t.Table.Location(), entry.Match)
+			wasEarlier = wasCreatedAs(t.Table, entry.Match)
 		}
 		hasEntry = hasEntry || isCurrent || wasEarlier
 		if isCurrent || !wasEarlier {
 			continue
 		}
 
-		// If another table has taken the name, the entry is that table's from now on.
-		if hasTable, _ := r.lookUpPattern(ctx, entry.Match); !hasTable {
-			h.renamed = append(h.renamed, config.NearMiss{
-				Kind: config.Renamed, Pattern: entry.Match, Meant: config.Reading{Glob: "*"}, Example: t.Name, Entry: entry,
-			})
+		// If the table has an entry under its new name, or another table has taken the old name, the hint follows the new name.
+		miss := config.NearMiss{Kind: config.Renamed, Pattern: entry.Match, Meant: config.Reading{Glob: "*"}, Example: t.Name, Entry: entry}
+		if !r.Config.IsSettled(miss, current.Name) && !r.lookUpPattern(ctx, entry.Match).hasTable {
+			h.renamed = append(h.renamed, miss)
 		}
 	}
 
@@ -98,6 +98,15 @@ func (t Target) trackName(ctx context.Context, j Job) {
 		h.Known = current
 		h.isDirty = true
 	}
+}
+
+// wasCreatedAs reports whether the table's location was derived from name. The end of a longer name in the table's
+// namespace does not count: for dev.sales.orders, the location dev/sales/orders is no sign of sales.orders.
+func wasCreatedAs(tbl *table.Table, name string) bool {
+	location, ident := tbl.Location(), tbl.Identifier()
+	inNamespace := slices.Concat(ident[:len(ident)-1], table.Identifier{path.Base(location)})
+	isEndOfLongerName := endsInName(location, tablename.String(inNamespace)) && config.MatchTable("*."+name, policyName(inNamespace))
+	return endsInName(location, name) && !isEndOfLongerName
 }
 
 // endsInName reports whether a location ends in namespace/table or namespace.db/table.
