@@ -55,7 +55,10 @@ func foreignPropertyFor(key string, props map[string]string) (_ foreignProperty,
 func (t *TablePolicy) addForeignRetention(props map[string]string, p Policy) (unclear Violations) {
 	for _, k := range policyKeys() {
 		f, isSet := foreignPropertyFor(k.name, props)
-		if _, _, hasOwn := k.property(props); hasOwn || !isSet {
+		if !isSet {
+			continue
+		}
+		if _, _, hasOwn := k.property(props); hasOwn {
 			continue
 		}
 
