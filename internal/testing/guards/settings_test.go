@@ -75,4 +75,19 @@ var settingsGuards = []guard{
 		test:        "TestTypo_StopsOnlyTheDeletionsThatTheEntryWouldPrevent",
 		pkg:         "cmd/compactor",
 	},
+	{
+		name:        "only a table's own entry settles a near miss",
+		file:        "internal/config/nearmiss.go",
+		snippet:     "if isOwn && c.Matches(",
+		replacement: "if (isOwn || true) && c.Matches(",
+		test:        "TestNearMiss_AdviceSettlesTheEntry",
+		pkg:         "cmd/compactor",
+	},
+	{
+		name:        "another tool's retention never shortens the default",
+		file:        "internal/config/foreign.go",
+		snippet:     "if !foreign.retainsMore(k, p) {",
+		replacement: "if false {",
+		test:        "TestForeignRetention_OnlyRaisesTheDefault",
+	},
 }
