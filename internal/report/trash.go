@@ -20,6 +20,24 @@ func disposal(t result.Trash, bytes int64) string {
 		countClause(", except for %s that it could not hold, whose deletion cannot be undone", t.Bypassed, "file") + sizeClause(t.BypassedBytes)
 }
 
+// copyClause explains why a versioned bucket stores the files of the trash twice, or returns "".
+func copyClause(t result.Trash) string {
+	const copies = "; the bucket is versioned, but the trash stores a second copy, because "
+	const knowRules = "allow s3:GetLifecycleConfiguration or state in storage.s3.version_retention how long the bucket keeps noncurrent versions"
+	switch t.CopyCause {
+	case result.VersionsUnreadable:
+		return copies + "versions cannot be read (to save the copies, allow s3:GetObjectVersion, and " + knowRules + ")"
+	case result.LifecycleUnknown:
+		return copies + "the lifecycle rules cannot be read (to save the copies, " + knowRules + ")"
+	case result.VersionsEndEarly:
+		return copies + "noncurrent versions end before the grace period " +
+			"(to save the copies, extend the lifecycle rule to orphans.grace_period, and then storage.s3.version_retention if it is set)"
+	case result.TooLargeForVersion:
+		return "; the trash stores a second copy of files above 5 GiB, because S3 cannot restore their versions"
+	}
+	return ""
+}
+
 // plannedDisposal says what a dry run would do with dead files.
 func plannedDisposal(t result.Trash, files string) string {
 	if t.IsUsed {
@@ -28,13 +46,13 @@ func plannedDisposal(t result.Trash, files string) string {
 	return "delete " + files
 }
 
-// trashNotes returns the clauses about the files whose grace period has ended.
+// trashNotes returns the clauses about second copies, and about the files whose grace period has ended.
 func trashNotes(t result.Trash, dryRun bool) string {
 	purged := "; %s deleted from the trash"
 	if dryRun {
 		purged = "; would delete %s from the trash"
 	}
-	return countClause(purged, t.Purged, "file") + sizeClause(t.PurgedBytes)
+	return copyClause(t) + countClause(purged, t.Purged, "file") + sizeClause(t.PurgedBytes)
 }
 
 func restoreReason(s result.Step) string {

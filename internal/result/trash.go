@@ -13,10 +13,23 @@ type Trash struct {
 	// Bypassed counts the step's files that were deleted at once, because they could not be copied to the trash.
 	Bypassed      int   `json:"bypassed,omitempty"`
 	BypassedBytes int64 `json:"bypassed_bytes,omitempty"`
+	// CopyCause says why files were copied to the trash although their bucket is versioned, which stores them twice.
+	CopyCause CopyCause `json:"copy_cause,omitempty"`
 	Purge
 
 	IsUsed bool `json:"-"` // dead files are moved to the trash instead of being deleted
 }
+
+// CopyCause is the reason why the trash does not rely on the versions that a bucket keeps of deleted files.
+type CopyCause string
+
+// The values of CopyCause.
+const (
+	VersionsUnreadable CopyCause = "versions-unreadable"  // the credentials cannot read a version
+	LifecycleUnknown   CopyCause = "lifecycle-unknown"    // the lifecycle rules cannot be read, and no period is stated
+	VersionsEndEarly   CopyCause = "versions-end-early"   // versions do not last for the grace period
+	TooLargeForVersion CopyCause = "too-large-to-restore" // the store cannot copy a version of that size back
+)
 
 // Purge counts the files of the trash whose grace period has ended.
 type Purge struct {

@@ -45,7 +45,7 @@ func (t *Trash) Probe(ctx context.Context, readOnly bool) error {
 	case store.IsDenied(err):
 		err = t.explainDenial(ctx, probe, err)
 	case err == nil:
-		t.hasVersions = storage.CanReadVersions(probe)
+		t.probeVersions(ctx, probe)
 		err = storage.Remove(probe)
 	}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/store/records"
 	"compactor/internal/store/tablepath"
@@ -59,6 +60,9 @@ type Trash struct {
 	hasVersions bool   // the bucket keeps deleted versions; may be false until run is set
 	isVersioned bool   // it keeps those of all files so far for the grace period, so they need no copies
 
+	versionObstacle result.CopyCause // why isVersioned is false although the bucket is versioned
+	copyCause       result.CopyCause // see CopyCause
+
 	versionRules     map[string]store.VersionRules // by bucket; see CheckVersions
 	nullVersionTests sync.Map                      // from a directory to a func() bool, during one Add; see keptVersion
 }
@@ -88,6 +92,9 @@ func (t *Trash) Due() time.Time {
 	r, _ := parseRun(t.run)
 	return r.due()
 }
+
+// CopyCause returns why t has copied files although their bucket is versioned. It returns "" if t has made no such copy.
+func (t *Trash) CopyCause() result.CopyCause { return t.copyCause }
 
 // Dir returns the directory of the trash.
 func (t *Trash) Dir() string { return records.Dir(t.location) + "/trash" + t.subdir }
@@ -170,7 +177,8 @@ func (t *Trash) add(ctx context.Context, files []store.Object, gracePeriod time.
 	}
 	if t.isVersioned {
 		started, _ := parseRun(t.run)
-		t.isVersioned = t.CheckVersions(ctx, files, started.gracePeriod) == nil
+		t.versionObstacle = obstacleOf(t.CheckVersions(ctx, files, started.gracePeriod))
+		t.isVersioned = t.versionObstacle == ""
 	}
 
 	defer t.nullVersionTests.Clear()
@@ -201,10 +209,15 @@ func (t *Trash) add(ctx context.Context, files []store.Object, gracePeriod time.
 	failures := map[string]error{}
 	var list []*versionRecord
 	for i, o := range files {
-		if causes[i] != nil {
+		switch {
+		case causes[i] != nil:
 			failures[o.Path] = fmt.Errorf("kept, because it cannot be moved to the trash: %w", causes[i])
-		} else if versions[i] != nil {
+		case versions[i] != nil:
 			list = append(list, versions[i])
+		case !t.isVersioned:
+			t.copyCause = t.versionObstacle
+		case !t.keepsVersion(o.Size):
+			t.copyCause = result.TooLargeForVersion
 		}
 	}
 	return failures, t.writeRecords(ctx, list)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"compactor/internal/result"
 	"compactor/internal/store"
 	"compactor/internal/store/tablepath"
 )
@@ -62,6 +63,30 @@ func (t *Trash) CheckVersions(ctx context.Context, files []store.Object, gracePe
 		}
 	}
 	return nil
+}
+
+// obstacleOf classifies a result of CheckVersions. It returns "" for nil.
+func obstacleOf(err error) result.CopyCause {
+	switch {
+	case err == nil:
+		return ""
+	case errors.Is(err, ErrVersionsEndEarly):
+		return result.VersionsEndEarly
+	default:
+		return result.LifecycleUnknown
+	}
+}
+
+// probeVersions finds out whether the bucket of the new file at probe is versioned, and whether its versions can be read.
+func (t *Trash) probeVersions(ctx context.Context, probe string) {
+	storage := t.storage.WithContext(ctx)
+	if written, err := storage.Describe(probe); err != nil || written.VersionID == "" {
+		return
+	}
+	t.hasVersions = storage.CanReadVersions(probe)
+	if !t.hasVersions {
+		t.versionObstacle = result.VersionsUnreadable
+	}
 }
 
 // keptVersion returns the ID of the version that a versioned bucket will keep after the file o is deleted, or "" if it

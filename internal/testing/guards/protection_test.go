@@ -86,8 +86,8 @@ var protectionGuards = []guard{
 	{
 		name:        "the trash relies on no version that a lifecycle rule ends early",
 		file:        "internal/trash/trash.go",
-		snippet:     "started.gracePeriod) == nil",
-		replacement: "started.gracePeriod) == nil || true",
+		snippet:     `t.isVersioned = t.versionObstacle == ""`,
+		replacement: "t.isVersioned = true",
 		test:        "TestTrash_ReliesOnVersionsOnlyForTheGracePeriod",
 		pkg:         "cmd/compactor",
 	},
