@@ -91,6 +91,7 @@ func (o *Orphans) Close(ctx context.Context) {
 	if o.rep.Deleted+o.rep.Failed+len(o.unanswered) > 0 {
 		o.rep.Trash.Run = o.trash.Run()
 		o.rep.Trash.Due = o.trash.Due()
+		o.rep.Trash.CopyCause = o.trash.CopyCause()
 	}
 
 	mayBeDeleted := map[string]bool{}

@@ -203,6 +203,7 @@ func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes)
 	}
 	rep.Run = s.trash.Run()
 	rep.Due = s.trash.Due()
+	rep.CopyCause = s.trash.CopyCause()
 	return append(failures, d.bypassTrash(ctx, uncopyable, sizes)...)
 }
 
