@@ -67,7 +67,14 @@ func (ttlOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
 
 	cfg := rewriteConfig(t)
 	cfg.MoveBranches = textfmt.SplitList(p.MoveBranches)
-	rep, err := ttl.Run(ctx, cfg, t.Table, runner.Hooked(t.Runner, ttl.Options{
+	rep, err := ttl.Run(ctx, cfg, t.Table, ttlOptions(t))
+	return explained(t, rep, err)
+}
+
+// ttlOptions returns the options that the ttl policy of t gives the step.
+func ttlOptions(t runner.Target) ttl.Options {
+	p := t.Policy.TTL
+	return runner.Hooked(t.Runner, ttl.Options{
 		Column:        p.Column,
 		OlderThan:     time.Duration(p.OlderThan),
 		Now:           func() time.Time { return earliestClock(t.Runner) },
@@ -75,8 +82,7 @@ func (ttlOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
 		Memory:        t.Memory,
 		DryRun:        t.DryRun,
 		Progress:      func(done, total int) { t.Task.SetFiles("dropping", done, total) },
-	}))
-	return explained(t, rep, err)
+	})
 }
 
 // earliestClock returns the earliest of the times on this machine, the catalog's server and the object store, so that one

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/commit"
@@ -243,4 +244,14 @@ func (s *step) Committed(snapshotID int64) {
 // Unused returns the files of earlier attempts that the committed snapshot has not reused.
 func (s *step) Unused(superseded []string) []string {
 	return slices.DeleteFunc(superseded, s.manifests.References)
+}
+
+// Selector returns a function that reports whether Run would drop a data file of the table with the given metadata, by
+// the file's partition. It uses only Column, OlderThan and Now of o, and fails as Run does if the column is unsuitable.
+func Selector(meta table.Metadata, o Options) (func(iceberg.DataFile) bool, error) {
+	r, err := newRule(meta, o.Column, o.Now().Add(-o.OlderThan))
+	return func(df iceberg.DataFile) bool {
+		_, hasEnded := r.hasEnded(df.SpecID(), df.Partition())
+		return hasEnded
+	}, err
 }
