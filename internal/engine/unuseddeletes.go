@@ -144,12 +144,9 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		if !removed[e.File] || e.File.ContentType() != iceberg.EntryContentPosDeletes {
 			return nil
 		}
-		referenced, err := d.live.ReferencedFiles(ctx, d.storage, e)
+		referenced, err := d.referencedPaths(ctx, e)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file deletes nothing.
 			return err
-		}
-		if ref := e.File.ReferencedDataFile(); ref != nil {
-			referenced = []string{*ref}
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -173,4 +170,13 @@ func (d unusedDeleteFinder) checkUnknownPaths(ctx context.Context, removed map[i
 		return fmt.Errorf("%w: delete files that are still needed would be removed: %w", outcome.ErrIntegrity, err)
 	}
 	return err
+}
+
+// referencedPaths returns the paths that the position deletes e reference, and may leave out live data files. It reads
+// the file only if its entry names no data file.
+func (d unusedDeleteFinder) referencedPaths(ctx context.Context, e *snapshot.Entry) ([]string, error) {
+	if path := e.RecordedTarget(); path != "" {
+		return []string{path}, nil
+	}
+	return d.live.ReferencedFiles(ctx, d.storage, e)
 }

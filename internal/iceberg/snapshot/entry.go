@@ -86,6 +86,21 @@ func (e *Entry) ReferencedFile(live map[string]*Entry) string {
 	return ""
 }
 
+const parquetExtension = ".parquet"
+
+// RecordedTarget returns the only data file that position deletes reference according to their entry, or "". Unlike
+// with ReferencedFile, that file need not be live. Equal bounds may be a truncated path, so they count only if they end
+// as the path of a Parquet file does.
+func (e *Entry) RecordedTarget() string {
+	if ref := e.File.ReferencedDataFile(); ref != nil {
+		return *ref
+	}
+	if !e.spansFiles() && strings.HasSuffix(e.lowPath, parquetExtension) {
+		return e.lowPath
+	}
+	return ""
+}
+
 // spansFiles reports whether the bounds of a position delete file differ. Iceberg Java then ignores them and applies
 // the file to its whole partition (ContentFileUtil.referencedDataFile), so they may be wrong in a table that reads correctly.
 func (e *Entry) spansFiles() bool { return e.lowPath != e.highPath }

@@ -215,8 +215,6 @@ func (idx *index) writeBlock(ctx context.Context, tbl *table.Table, storage icei
 	return b, err
 }
 
-const parquetExtension = ".parquet"
-
 // setHeaders sets the headers of entries. It returns the position delete files that must be read to
 // learn their references.
 func (idx *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread []*indexedEntry) {
@@ -227,8 +225,8 @@ func (idx *index) setHeaders(tbl *table.Table, entries []indexedEntry) (unread [
 		part := idx.partitionOf(tbl, e)
 		*h = header{kind: kindPositions, partition: part.position, sequence: e.Sequence, paths: []manifest.PathHash{manifest.HashPath(e.Path())}}
 
-		// Equal bounds may be a truncated path, unless they end as only a whole path does.
-		boundsArePath := e.bounded && e.lowPath == e.highPath && strings.HasSuffix(e.lowPath, parquetExtension) && !idx.innerExtension.Load()
+		// Even bounds that end with the extension may be a truncated path, if a path has the extension before its end.
+		boundsArePath := e.RecordedTarget() != "" && !idx.innerExtension.Load()
 		switch {
 		case e.File.ContentType() == iceberg.EntryContentData:
 			h.kind = kindData
