@@ -264,8 +264,8 @@ func (w conversionWriter) flush(ctx context.Context, files []snapshot.File, rows
 
 	fileScoped := make(map[string]int) // A partition-scoped file is the only one, at index 0.
 	for i, df := range added {
-		if ref := df.ReferencedDataFile(); ref != nil {
-			fileScoped[*ref] = i
+		if path := deletefile.Target(df); path != "" {
+			fileScoped[path] = i
 		}
 	}
 	outputs := make([]convertedFile, len(files))

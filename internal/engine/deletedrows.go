@@ -112,11 +112,12 @@ func positionDeletes(files []snapshot.File) []*snapshot.Entry {
 // or deletion vectors. The result lets readDeletedRows read delete files that are not in a snapshot yet.
 func deletesForPath(deletes []iceberg.DataFile, path string) (out snapshot.Applied) {
 	for _, d := range deletes {
-		switch ref := d.ReferencedDataFile(); {
-		case ref != nil && *ref != path:
-		case table.IsDeletionVector(d):
+		if target := deletefile.Target(d); target != "" && target != path {
+			continue
+		}
+		if table.IsDeletionVector(d) {
 			out.Vector = &snapshot.Entry{File: d}
-		default:
+		} else {
 			out.Positional = append(out.Positional, &snapshot.Entry{File: d})
 		}
 	}

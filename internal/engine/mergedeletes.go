@@ -344,25 +344,12 @@ func (m *deleteMerger) writeParquet(ctx context.Context, s *planner.PartitionDel
 	if err != nil {
 		return nil, err
 	}
-	raw, count, err := deletefile.EncodePositions(ctx, rows, paths, opts)
+	file, err := deletefile.EncodePositions(ctx, rows, paths, opts)
 	if err != nil {
 		return nil, fmt.Errorf("encode position deletes %s: %w", location, err)
 	}
-	if err := m.storage.DerivedFrom(paths[0]).WriteFile(location, raw); err != nil {
+	if err := m.storage.DerivedFrom(paths[0]).WriteFile(location, file.Content); err != nil {
 		return nil, fmt.Errorf("write position deletes %s: %w", location, err)
 	}
-
-	b, err := iceberg.NewDataFileBuilder(s.Spec, iceberg.EntryContentPosDeletes, location, iceberg.ParquetFile,
-		s.Data[0].File.Partition(), nil, nil, count, int64(len(raw)))
-	if err != nil {
-		return nil, fmt.Errorf("describe delete file %s: %w", location, err)
-	}
-	if len(paths) == 1 {
-		b.ReferencedDataFile(paths[0])
-	}
-	low, high := paths[0], paths[len(paths)-1]
-	return b.ValueCounts(map[int]int64{deletefile.FilePathFieldID: count, deletefile.PosFieldID: count}).
-		NullValueCounts(map[int]int64{deletefile.FilePathFieldID: 0, deletefile.PosFieldID: 0}).
-		LowerBoundValues(map[int][]byte{deletefile.FilePathFieldID: []byte(low)}).
-		UpperBoundValues(map[int][]byte{deletefile.FilePathFieldID: []byte(high)}).Build(), nil
+	return file.Describe(location, s.Spec, s.Data[0].File.Partition())
 }

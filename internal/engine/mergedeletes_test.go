@@ -2,6 +2,8 @@ package engine
 
 import (
 	"fmt"
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go"
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/store/tableio"
@@ -381,6 +384,27 @@ func TestRewriteDeletes_KeepsExistingVector(t *testing.T) {
 	d := e.rewriteDeletes(true)
 	require.Len(t, d.Added, 1)
 	require.Equal(t, second.path, *d.Added[0].ReferencedDataFile())
+}
+
+// The entry of a merged file shows that its only data file is gone, so the file need not be readable.
+func TestRewriteDeletes_RemovesUnusedMergedFileUnread(t *testing.T) {
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	e.AppendSeries(0, 10)
+	e.AppendSeries(10, 10)
+	data, _ := e.Files()
+	e.deletePositions(data[0], position{data[0].FilePath(), 1})
+	e.deletePositions(data[0], position{data[0].FilePath(), 2})
+	merged := e.rewriteDeletes(true).Added
+	require.Len(t, merged, 1)
+
+	tbl := e.Load()
+	e.CommitChanges(tbl, manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Remove: data[:1]})
+	require.NoError(t, os.Truncate(strings.TrimPrefix(merged[0].FilePath(), "file://"), 10))
+
+	d, err := e.prepareDeletes(planner.Options{}, false)
+	require.NoError(t, err)
+	require.Len(t, d.Unused, 1)
+	require.Equal(t, merged[0].FilePath(), d.Unused[0].FilePath())
 }
 
 // Format version 3 forbids new position delete files.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -25,9 +26,10 @@ func TestReaders_ReturnEncodedPositions(t *testing.T) {
 	for i := range want["b"] {
 		want["b"][i] = int64(3 * i)
 	}
-	raw, count, err := EncodePositions(t.Context(), want, []string{"a", "b"}, writerOptions())
+	file, err := EncodePositions(t.Context(), want, []string{"a", "b"}, writerOptions())
 	require.NoError(t, err)
-	require.EqualValues(t, positionsPerRowGroup+3, count)
+	require.EqualValues(t, positionsPerRowGroup+3, file.metrics.Rows)
+	raw := file.Content
 
 	path, truncated := filepath.Join(t.TempDir(), "deletes.parquet"), filepath.Join(t.TempDir(), "truncated.parquet")
 	require.NoError(t, os.WriteFile(path, raw, 0o600))
@@ -64,15 +66,38 @@ func writerOptions() splice.Options {
 	return splice.Options{Column: column.Options{Codecs: codecs, PageRows: 20_000, PageBytes: 1 << 20, DictionaryBytes: 1 << 20}}
 }
 
+func TestPositionFile_NamesASingleDataFileByItsBounds(t *testing.T) {
+	first, second := strings.Repeat("long/", 100)+"a", strings.Repeat("long/", 100)+"b"
+	describe := func(paths ...string) iceberg.DataFile {
+		file, err := EncodePositions(t.Context(), Positions{first: {3, 4, 256}, second: {1}}, paths, writerOptions())
+		require.NoError(t, err)
+		df, err := file.Describe("deletes.parquet", *iceberg.UnpartitionedSpec, nil)
+		require.NoError(t, err)
+		require.EqualValues(t, len(file.Content), df.FileSizeBytes())
+		require.Nil(t, df.ReferencedDataFile())
+		return df
+	}
+
+	single := describe(first)
+	assert.Equal(t, first, Target(single))
+	assert.Equal(t, []byte{3, 0, 0, 0, 0, 0, 0, 0}, single.LowerBoundValues()[PosFieldID])
+	assert.Equal(t, []byte{0, 1, 0, 0, 0, 0, 0, 0}, single.UpperBoundValues()[PosFieldID])
+
+	shared := describe(first, second)
+	assert.Empty(t, Target(shared))
+	assert.Equal(t, map[int][]byte{FilePathFieldID: []byte(first)}, shared.LowerBoundValues())
+	assert.Equal(t, map[int][]byte{FilePathFieldID: []byte(second)}, shared.UpperBoundValues())
+}
+
 func TestReadTargets_LimitsPaths(t *testing.T) {
 	read := func(n, length int) ([]string, error) {
 		positions := Positions{}
 		for i := range n {
 			positions[fmt.Sprintf("%03d%s", i, strings.Repeat("a", length))] = []int64{0}
 		}
-		raw, _, err := EncodePositions(t.Context(), positions, slices.Sorted(maps.Keys(positions)), writerOptions())
+		file, err := EncodePositions(t.Context(), positions, slices.Sorted(maps.Keys(positions)), writerOptions())
 		require.NoError(t, err)
-		return ReadTargets(t.Context(), storageWith(t, raw), fuzzPath)
+		return ReadTargets(t.Context(), storageWith(t, file.Content), fuzzPath)
 	}
 
 	paths, err := read(2, 1)
@@ -84,8 +109,9 @@ func TestReadTargets_LimitsPaths(t *testing.T) {
 }
 
 func TestReaders_LimitRows(t *testing.T) {
-	raw, _, err := EncodePositions(t.Context(), Positions{"a": {0}}, []string{"a"}, writerOptions())
+	file, err := EncodePositions(t.Context(), Positions{"a": {0}}, []string{"a"}, writerOptions())
 	require.NoError(t, err)
+	raw := file.Content
 	end := len(raw) - 8
 	start := end - int(binary.LittleEndian.Uint32(raw[end:]))
 	footer, err := parquet.ReadFooter(raw[start:end])

@@ -33,9 +33,9 @@ func FuzzPositions(f *testing.F) {
 		for _, isV2 := range []bool{false, true} {
 			o := writerOptions()
 			o.Column.Codec, o.Column.Codecs, o.Column.V2, o.NoDictionary = codec, parquet.NewCodecPool(codec, 0), isV2, isV2
-			raw, _, err := EncodePositions(f.Context(), Positions{"a": {0, 5, 6, 7}, "bb": {1 << 40}}, []string{"a", "bb"}, o)
+			file, err := EncodePositions(f.Context(), Positions{"a": {0, 5, 6, 7}, "bb": {1 << 40}}, []string{"a", "bb"}, o)
 			require.NoError(f, err)
-			f.Add(raw)
+			f.Add(file.Content)
 		}
 	}
 

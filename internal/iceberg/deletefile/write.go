@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/apache/iceberg-go"
 	iceio "github.com/apache/iceberg-go/io"
@@ -22,12 +23,21 @@ const positionsPerRowGroup = 1 << 20
 // Positions maps data file paths to sorted, distinct positions of deleted rows.
 type Positions map[string][]int64
 
-// EncodePositions returns the contents and row count of a position delete file for the data files
-// in paths.
-func EncodePositions(ctx context.Context, rows Positions, paths []string, o splice.Options) ([]byte, int64, error) {
+// PositionFile is a position delete file that has not been written yet.
+type PositionFile struct {
+	Content []byte
+
+	metrics splice.Metrics
+	// lower and upper are the bounds for its manifest entry, by field ID.
+	lower, upper map[int][]byte
+}
+
+// EncodePositions returns a position delete file for the data files in paths. paths must be sorted and not empty, and
+// rows must have a position for each.
+func EncodePositions(ctx context.Context, rows Positions, paths []string, o splice.Options) (PositionFile, error) {
 	columns, err := schema.New(iceberg.NewSchema(0, positionFields...))
 	if err != nil {
-		return nil, 0, err
+		return PositionFile{}, err
 	}
 	var out bytes.Buffer
 	builder := splice.NewBuilder(columns, o)
@@ -55,16 +65,51 @@ func EncodePositions(ctx context.Context, rows Positions, paths []string, o spli
 			names.AddValue(0, name)
 			positions.AddValue(0, binary.LittleEndian.AppendUint64(plain[:0], uint64(pos)))
 			if err := flush(positionsPerRowGroup); err != nil {
-				return nil, 0, err
+				return PositionFile{}, err
 			}
 		}
 	}
 	if err := flush(1); err != nil {
-		return nil, 0, err
+		return PositionFile{}, err
 	}
 
 	metrics, err := writer.Close(ctx)
-	return out.Bytes(), metrics.Rows, err
+	if err != nil {
+		return PositionFile{}, err
+	}
+	lower, upper := positionBounds(rows, paths)
+	return PositionFile{Content: out.Bytes(), metrics: metrics, lower: lower, upper: upper}, nil
+}
+
+// positionBounds returns the bounds of a position delete file, by field ID. The paths are never truncated, because
+// readers recognize the deletes of a single data file by equal bounds. Only such a file has bounds for its positions.
+func positionBounds(rows Positions, paths []string) (lower, upper map[int][]byte) {
+	lower = map[int][]byte{FilePathFieldID: []byte(paths[0])}
+	upper = map[int][]byte{FilePathFieldID: []byte(paths[len(paths)-1])}
+	if len(paths) == 1 {
+		positions := rows[paths[0]]
+		lower[PosFieldID] = binary.LittleEndian.AppendUint64(nil, uint64(slices.Min(positions)))
+		upper[PosFieldID] = binary.LittleEndian.AppendUint64(nil, uint64(slices.Max(positions)))
+	}
+	return lower, upper
+}
+
+// Describe returns the manifest entry of f, once it is stored at location.
+//
+// As in Iceberg Java, the entry has no referenced_data_file. After an upgrade to format version 3, Trino 483 could
+// otherwise not update or delete the rows of that data file. Use [Target] to find the data file.
+func (f PositionFile) Describe(location string, spec iceberg.PartitionSpec, partition map[int]any) (iceberg.DataFile, error) {
+	b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentPosDeletes, location, iceberg.ParquetFile,
+		partition, nil, nil, f.metrics.Rows, f.metrics.Size)
+	if err != nil {
+		return nil, fmt.Errorf("describe delete file %s: %w", location, err)
+	}
+
+	sizes := make(map[int]int64)
+	for _, c := range f.metrics.Columns {
+		sizes[c.ID] = c.Size
+	}
+	return b.ColumnSizes(sizes).LowerBoundValues(f.lower).UpperBoundValues(f.upper).SplitOffsets(f.metrics.SplitOffsets).Build(), nil
 }
 
 // Vector is a deletion vector that has not been written yet.

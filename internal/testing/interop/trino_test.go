@@ -8,9 +8,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/apache/iceberg-go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/iceberg/deletefile"
+	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 )
@@ -174,6 +177,42 @@ func TestTrino_FormatVersion3(t *testing.T) {
 
 			assert.Equal(t, want, s.sql(lineage))
 			assert.NotEmpty(t, s.sql("SELECT * FROM "+s.metadataTable("files")))
+		})
+	}
+}
+
+// Trino changes rows after an upgrade to format version 3, in data files that have compactor's position delete files.
+func TestTrino_UpgradeAfterMergedDeletes(t *testing.T) {
+	trino := testenv.NewTrino(t, testenv.TrinoV3Release, testenv.SharedLake(t))
+
+	for name, hasReference := range map[string]bool{"as compactor writes them": false, "with referenced_data_file": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newTrinoTable(newReferenceHarness(t), trino, "upgraded", "n AS other", "WITH (format_version = 2)")
+			s.h.mustRun(s.name, "compact", "--rewrite-all")
+			s.write(0, "DELETE FROM {t} WHERE id = 10", "DELETE FROM {t} WHERE id = 11")
+			s.h.mustRun(s.name, "compact", "--rewrite-deletes")
+
+			merged := checktest.Open(t, s.h.load(s.name))
+			deletes := merged.Files(func(df iceberg.DataFile) bool { return !checktest.IsData(df) })
+			require.Len(t, deletes, 1)
+			if hasReference {
+				merged.EditEntry(deletes[0], func(r checktest.Record) { r["referenced_data_file"] = deletefile.Target(deletes[0]) })
+			}
+			s.sql("ALTER TABLE {t} SET PROPERTIES format_version = 3")
+
+			// Trino fails on such an entry until a deletion vector has replaced it.
+			if hasReference {
+				_, err := s.query("DELETE FROM " + s.quoted + " WHERE id = 12")
+				require.ErrorContains(t, err, "cannot be cast")
+				s.h.mustRun(s.name, "compact", "--rewrite-deletes")
+			}
+
+			s.write(0, "DELETE FROM {t} WHERE id = 12", "UPDATE {t} SET name = 'changed' WHERE id = 13")
+			const query = "SELECT id, name FROM {t} WHERE id BETWEEN 10 AND 14"
+			want := []string{`[13,"changed"]`, `[14,"n14"]`}
+			require.Equal(t, want, s.sql(query))
+			s.h.maintainCompletely(s.name)
+			require.Equal(t, want, s.sql(query))
 		})
 	}
 }

@@ -69,12 +69,12 @@ func deleteFirstRow(h *harness, tbl *icebergtable.Table, data iceberg.DataFile) 
 	}
 	options, err := datafile.BaseOptions(nil)
 	require.NoError(h.t, err)
-	raw, n, err := deletefile.EncodePositions(h.t.Context(), deletefile.Positions{path: {0}}, []string{path}, options)
+	file, err := deletefile.EncodePositions(h.t.Context(), deletefile.Positions{path: {0}}, []string{path}, options)
 	require.NoError(h.t, err)
-	require.NoError(h.t, files.WriteFile(path+"-deletes.parquet", raw))
-	b, err := iceberg.NewDataFileBuilder(spec, iceberg.EntryContentPosDeletes, path+"-deletes.parquet", iceberg.ParquetFile, nil, nil, nil, n, int64(len(raw)))
+	require.NoError(h.t, files.WriteFile(path+"-deletes.parquet", file.Content))
+	df, err := file.Describe(path+"-deletes.parquet", spec, nil)
 	require.NoError(h.t, err)
-	return b.ReferencedDataFile(path).Build()
+	return df
 }
 
 // A stream of Flink-style upserts never makes compaction fail, and every key keeps its latest row.
