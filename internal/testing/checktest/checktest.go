@@ -146,6 +146,15 @@ func (t *Table) EditListRecord(location string, edit func(Record)) string {
 	return location
 }
 
+// Entry returns the data_file record of an entry as its manifest stores it.
+func (t *Table) Entry(f File) (record Record) {
+	t.editAvro(f.Manifest, func(entries []Record) []Record {
+		record = entries[f.index]["data_file"].(Record)
+		return nil
+	})
+	return record
+}
+
 // EditEntry changes the data_file record of an entry, and returns the file's original location.
 func (t *Table) EditEntry(f File, edit func(Record)) string {
 	return t.EditWholeEntry(f, func(entry Record) { edit(entry["data_file"].(Record)) })

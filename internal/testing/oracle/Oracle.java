@@ -30,6 +30,10 @@ public final class Oracle {
           return create(lines[0], lines[1]);
         case "read":
           return read(lines[0], lines[1]);
+        case "delete-in-partition":
+          try (JdbcCatalog catalog = localCatalog(lines[0])) {
+            return deleteInPartition(catalog.loadTable(TableIdentifier.of("db", "t")), lines[1]);
+          }
         case "upserts":
           return Rewrites.run(lines[0], List.of(lines).subList(1, lines.length).toArray(String[]::new));
         case "events":
@@ -140,6 +144,22 @@ public final class Oracle {
       writer.write(PositionDelete.<Record>create().set(file.location(), position));
     }
     return writer.toDeleteFile();
+  }
+
+  static String deleteInPartition(Table table, String p) throws Exception {
+    List<String> paths = new ArrayList<>();
+    try (CloseableIterable<FileScanTask> tasks = table.newScan().filter(Expressions.equal("p", p)).planFiles()) {
+      tasks.forEach(task -> paths.add(task.file().location()));
+    }
+    paths.sort(null);
+
+    PositionDeleteWriter<Record> writer =
+        writers(table).newPositionDeleteWriter(files(table, FileFormat.PARQUET).newOutputFile(), table.spec(), partition(table, p));
+    try (writer) {
+      paths.forEach(path -> writer.write(PositionDelete.<Record>create().set(path, 0)));
+    }
+    table.newRowDelta().addDeletes(writer.toDeleteFile()).commit();
+    return "";
   }
 
   static DeleteFile deleteKey(Table table, String p, long id) throws Exception {

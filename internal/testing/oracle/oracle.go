@@ -49,10 +49,23 @@ func Start(t *testing.T) *Java {
 //  4. Delete 21 with an equality delete file, and append 50-53 to b.
 func (j *Java) Create(t *testing.T, version int) *localtable.Table {
 	t.Helper()
-	dir := t.TempDir()
+	return j.CreateIn(t, t.TempDir(), version)
+}
+
+// CreateIn is like Create, but writes the table db.t to the SQLite catalog of dir.
+func (j *Java) CreateIn(t *testing.T, dir string, version int) *localtable.Table {
+	t.Helper()
 	_, err := j.call(t, "create", dir, strconv.Itoa(version))
 	require.NoError(t, err)
 	return localtable.Open(t, dir)
+}
+
+// DeleteInPartition deletes the first row of each data file in a partition, with a single position delete file. dir
+// has a table of format version 2 that Create has written.
+func (j *Java) DeleteInPartition(t *testing.T, dir, partition string) {
+	t.Helper()
+	_, err := j.call(t, "delete-in-partition", dir, partition)
+	require.NoError(t, err)
 }
 
 // Read returns the sorted rows of a table, such as "10,a,s10", or Java's stack trace as an error.
