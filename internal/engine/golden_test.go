@@ -112,6 +112,10 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
 			before := e.readVariants()
 
+			// The first rewrite keeps the shredding if it can, and the second removes it.
+			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
+			assert.Equal(t, before, e.readVariants())
+			e.setShredding(false)
 			e.compactAndCompare(planner.Options{RewriteAll: true}, Options{})
 			after := e.readVariants()
 			assert.Equal(t, before, after)
@@ -137,6 +141,7 @@ func TestRewrite_JavaShreddedVariants(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
 			e.addInPlace(filepath.Join(dir, name+".parquet"))
+			e.setShredding(false) // Otherwise the values need not be assembled, and stay as they are.
 
 			results, err := New(Options{}).Rewrite(t.Context(), e.Load(), tableio.New(), e.plan(planner.Options{RewriteAll: true}).Groups)
 			require.NoError(t, err)

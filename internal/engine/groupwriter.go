@@ -271,10 +271,8 @@ func (w *groupWriter) prepare(ctx context.Context, src datafile.Source, deleted 
 
 	// Decide what the output schema adopts from the inputs, so that their pages can be spliced.
 	keep := schema.Keep{Required: !w.mixesNullability}
-	if property.Bool(w.tbl.Properties(), table.ParquetShredVariantsKey, false) {
-		if keep.Shredding, err = w.reader.chooseShredding(ctx, w.group.Files); err != nil {
-			return err
-		}
+	if keep.Shredding, err = w.reader.chooseShredding(ctx, w.tbl.Properties(), w.group.Files); err != nil {
+		return err
 	}
 	w.reader.files.Keep(keep)
 

@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"crypto/rand"
 	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -126,6 +128,72 @@ func TestRewrite_ShreddingFollowsTheProperty(t *testing.T) {
 		df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
 		assert.Equal(t, enabled, strings.Contains(footerOf(t, df).Schema.String(), "typed_value"))
 	}
+}
+
+func (e *fixture) unsetShredding() {
+	e.Commit(func(tx *table.Transaction) {
+		require.NoError(e.T, tx.RemoveProperties([]string{table.ParquetShredVariantsKey}))
+	})
+}
+
+func TestRewrite_KeepsSharedShreddingWithoutTheProperty(t *testing.T) {
+	const noFile = -1
+	for name, c := range map[string]struct {
+		files, unshreddedFile int
+		isShredded            bool
+	}{
+		"every input shreds":            {files: fetchConcurrency + 2, unshreddedFile: noFile, isShredded: true},
+		"the smallest input does not":   {files: fetchConcurrency + 2, unshreddedFile: 0},
+		"the largest input does not":    {files: 3, unshreddedFile: 2},
+		"the only input does not shred": {files: 1, unshreddedFile: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newFixture(t, idVariantSchema, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+			for i := range c.files { // Each file is larger than the previous file, and shreds other fields.
+				e.setShredding(i != c.unshreddedFile)
+				var documents []string
+				for range 1 + 200*i {
+					documents = append(documents, fmt.Sprintf(`{"a":1,"field%d":%q}`, i, rand.Text()))
+				}
+				e.appendVariants(documents...)
+			}
+			e.unsetShredding()
+
+			for _, order := range []string{"", "id"} {
+				df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true, SortBy: order}), Options{Verify: true})[0].Outputs[0]
+				stored := footerOf(t, df).Schema.String()
+				assert.Equal(t, c.isShredded, strings.Contains(stored, "typed_value"))
+				assert.Equal(t, c.isShredded, strings.Contains(stored, fmt.Sprint("field", c.files-1)), "the layout of the largest input")
+				assert.Equal(t, c.isShredded, df.LowerBoundValues()[2] != nil, "Spark recognizes a shredded file by its bounds")
+			}
+
+			e.setShredding(false)
+			df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+			assert.NotContains(t, footerOf(t, df).Schema.String(), "typed_value")
+		})
+	}
+}
+
+func TestRewrite_SharedShreddingIsDecidedPerColumn(t *testing.T) {
+	sc := iceberg.NewSchema(0, append(idVariantSchema.Fields(), iceberg.NestedField{ID: 3, Name: "other", Type: iceberg.VariantType{}})...)
+	e := newFixture(t, sc, *iceberg.UnpartitionedSpec, iceberg.Properties{"format-version": "3"})
+	e.setShredding(true)
+	for _, row := range [][]string{{`{"everywhere":1}`, `null`}, {`{"everywhere":2}`, `{"once":3}`}} { // A null is not shredded.
+		b := e.NewRecordBuilder()
+		b.Field(0).(*array.Int32Builder).Append(1)
+		for i, document := range row {
+			value, err := variant.ParseJSON(document, false)
+			require.NoError(t, err)
+			b.Field(1 + i).(*extensions.VariantBuilder).Append(value)
+		}
+		e.AppendBatch(b.NewRecordBatch())
+		b.Release()
+	}
+	e.unsetShredding()
+
+	df := rewriteWith(t, e.Load(), e.plan(planner.Options{RewriteAll: true}), Options{Verify: true})[0].Outputs[0]
+	assert.Contains(t, footerOf(t, df).Schema.String(), "everywhere")
+	assert.NotContains(t, footerOf(t, df).Schema.String(), "once")
 }
 
 func TestVerify_FindsWrongVariantBounds(t *testing.T) {

@@ -3,6 +3,7 @@
 package interop
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/store/tableio"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -147,6 +149,7 @@ func TestSpark_VariantsAndGeometries(t *testing.T) {
 			if c.props != "" { // Spark now recognizes a shredded file only by its bounds.
 				h.spark("t", "ALTER TABLE {t} UNSET TBLPROPERTIES ('write.parquet.shred-variants')")
 				h.maintain("t", readers, "id > 5")
+				assert.True(t, h.shredsVariants("t"))
 
 				// Without a shredded input, compactor infers the layout.
 				h.spark("t", `INSERT OVERWRITE {t} SELECT id, parse_json(concat('{"a":', id * 20, ',"b c":{"d":true,"e":"x"},"f":[1],',
@@ -154,6 +157,42 @@ func TestSpark_VariantsAndGeometries(t *testing.T) {
 					"ALTER TABLE {t} SET TBLPROPERTIES ('write.parquet.shred-variants'='true')")
 				h.maintain("t", readers, "id > 5")
 			}
+		})
+	}
+}
+
+// shredsVariants reports whether the only data file of a table has a shredded variant.
+func (h *harness) shredsVariants(table string) bool {
+	h.t.Helper()
+	tbl := h.load(table)
+	paths := tabletest.Files(h.t, tbl)
+	require.Len(h.t, paths, 1)
+	files, err := tableio.Open(h.t.Context(), tbl)
+	require.NoError(h.t, err)
+	content, err := files.ReadFile(paths[0])
+	require.NoError(h.t, err)
+	return bytes.Contains(content, []byte("typed_value"))
+}
+
+// A Spark session can shred variants in a table that does not ask for it.
+func TestSpark_VariantsThatASessionShredded(t *testing.T) {
+	if !testenv.IsLatestSpark() {
+		t.Skip("needs INTEROP_SPARK=latest")
+	}
+
+	for name, props := range map[string]string{"with bounds": "", "without bounds": ", 'write.metadata.metrics.default'='counts'"} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarness(t)
+			readers := []reader{{"Spark", spark, "spark_rows(%q, %q, 'id, to_json(x)')"}}
+			const insert = `INSERT INTO {t} SELECT id, parse_json(concat('{"a":', id, ',"b":"x"}')) FROM range(0, 40, 1, 4)`
+			h.spark("t", "CREATE TABLE {t} (id BIGINT, x VARIANT) USING iceberg TBLPROPERTIES ('format-version'='3'"+props+")",
+				"SET `spark.sql.iceberg.shred-variants`=true", insert, "RESET `spark.sql.iceberg.shred-variants`")
+			h.maintain("t", readers, "id > 5")
+			assert.True(t, h.shredsVariants("t"))
+
+			h.spark("t", insert)
+			h.maintain("t", readers, "id > 5")
+			assert.False(t, h.shredsVariants("t"))
 		})
 	}
 }
