@@ -370,8 +370,8 @@ func (r *Rewriter) logResult(ctx context.Context, tbl *table.Table, res Result) 
 	switch {
 	case res.Err != nil && ctx.Err() != nil: // The caller reports the cancellation.
 		event, msg = r.opts.Logger.Info().Err(res.Err), "group stopped"
-	case errors.Is(res.Err, datafile.ErrUnsupported) && errors.Is(res.Err, store.ErrArchived):
-		msg = "group skipped"
+	case errors.Is(res.Err, datafile.ErrUnsupported): // The caller reports the files, and knows whether they need attention.
+		event, msg = r.opts.Logger.Debug().Err(res.Err), "group skipped"
 	case res.Err != nil:
 		event, msg = r.opts.Logger.Error().Err(res.Err), "group failed"
 	}
