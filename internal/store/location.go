@@ -33,6 +33,14 @@ func IsLocal(location string) bool {
 	return scheme == schemeFile || scheme == ""
 }
 
+// IsInTableBucket reports whether location belongs to a table of Amazon S3 Tables, by the suffix that Amazon reserves for
+// their buckets. Such a bucket encrypts every object as its table specifies, and accepts no other key. It supports neither
+// listings, copies nor deletes.
+func IsInTableBucket(location string) bool {
+	root, _ := SplitLocation(location)
+	return isS3(SchemeOf(root)) && strings.HasSuffix(root, "--table-s3")
+}
+
 // LocalRoot is the root that SplitLocation returns for local paths.
 const LocalRoot = "file://"
 

@@ -58,6 +58,9 @@ const impossibleETag = `"0x0"`
 // ranges and preconditions rejects it without copying anything. An object store that ignores the
 // precondition also qualifies, because verifyCopies checks every source afterward.
 func (b *Backend) CanCopy(ctx context.Context, from, to string) error {
+	if store.IsInTableBucket(from) || store.IsInTableBucket(to) {
+		return errors.New("a bucket of S3 Tables supports no copies")
+	}
 	if err := b.copies.check(); !errors.Is(err, errNotProbed) {
 		return err
 	}

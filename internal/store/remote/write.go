@@ -116,7 +116,7 @@ func (d *draft) nextPart() (int32, error) {
 			return 0, TranslateWriteError(err, d.loc)
 		}
 		d.upload = upload
-	} else if !d.backend.HasEncryptionSetting {
+	} else if d.backend.inheritsEncryption(d.loc) {
 		if err := store.ModelOf(d.ctx).CheckEncryption(d.ctx); err != nil {
 			return 0, err
 		}

@@ -40,7 +40,7 @@ func (c *client) protectionOf(method types.ServerSideEncryption, key *string, ta
 
 // encryptionFor returns the encryption headers of a new object at loc.
 func (c *client) encryptionFor(loc remote.Location) (method types.ServerSideEncryption, key *string) {
-	if c.settings.hasEncryption {
+	if c.settings.hasEncryption && !store.IsInTableBucket(loc.Root) {
 		return c.settings.sse, optional(c.settings.sseKey)
 	}
 	return types.ServerSideEncryption(loc.Encryption.Method), optional(loc.Encryption.Key)

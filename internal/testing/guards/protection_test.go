@@ -5,7 +5,7 @@ var protectionGuards = []guard{
 	{
 		name:        "a new object inherits the encryption of its source",
 		file:        "internal/store/remote/encryption.go",
-		snippet:     "if !b.HasEncryptionSetting {",
+		snippet:     "if b.inheritsEncryption(loc) {",
 		replacement: "if false {",
 		test:        "TestCopy_KeepsEncryptionAndTags",
 		pkg:         "internal/store",
@@ -102,7 +102,7 @@ var protectionGuards = []guard{
 	{
 		name:        "no part of an upload has rows that need another key",
 		file:        "internal/store/remote/write.go",
-		snippet:     "} else if !d.backend.HasEncryptionSetting {",
+		snippet:     "} else if d.backend.inheritsEncryption(d.loc) {",
 		replacement: "} else if false {",
 		test:        "TestInputs_NoRowIsSentWithLessProtection",
 		pkg:         "internal/store",
