@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -132,4 +133,25 @@ func TestDoctor_ProbesCommits(t *testing.T) {
 		}
 		require.Equal(t, metadata, f.load().MetadataLocation())
 	})
+}
+
+func TestDoctor_ProbeDeletesNothingIfTheCatalogForbidsIt(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	tabletest.AppendFiles(t, f.create(), 1, 1)
+	f.injectCatalogConfig("s3.delete-enabled", "false")
+	isDelete := func(r testenv.Request) bool { return r.Method == http.MethodDelete || r.Query.Has("delete") }
+	before := f.objects()
+
+	rep, r := f.doctor(f.name(), "--probe", "table")
+	require.Equal(t, []string{"store: deletes: warning", "store: delete: skipped"}, rep.findings(), r.stdout)
+	require.Zero(t, f.s3.Count(isDelete))
+	left := slices.DeleteFunc(f.objects(), func(path string) bool { return slices.Contains(before, path) })
+	require.Len(t, left, 1)
+	require.Contains(t, rep.messages("store", "delete"), left[0]+" stays")
+
+	f.env["COMPACTOR_STORAGE_OVERRIDE_DELETE_DISABLED"] = "true"
+	rep, r = f.doctor(f.name(), "--probe", "table")
+	require.Empty(t, rep.findings(), r.stdout)
+	require.Len(t, f.objects(), len(before)+1)
 }

@@ -35,7 +35,8 @@ type probe struct {
 	usedTrash   bool
 }
 
-// probePermissions takes test objects through everything that a run does with a table's files, and removes them.
+// probePermissions takes test objects through everything that a run does with a table's files, and removes them. Where
+// deletes are forbidden, it writes a single object, which stays.
 func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 	if d.opts.Probe == ProbeTable && d.table == nil {
 		d.add(componentStore, "write", Skipped, "the table could not be loaded", "")
@@ -52,21 +53,29 @@ func (d *doctor) probePermissions(ctx context.Context, files *store.FS) {
 		p.trash = trash.New(files.WithScope(p.location), d.table).Scratch(name)
 	}
 
+	path := p.dir + "/object"
+	if reason := d.whyNoDeletes(files, p.location); reason != "" {
+		if p.checkWrite(ctx, path) {
+			p.add(componentStore, "delete", Skipped, path+" stays, because "+reason, "")
+			p.add(componentStore, "undo", OK, "no files are deleted here, because "+reason, "")
+		}
+		return
+	}
+
+	// If the first object cannot be deleted, more objects would only be left behind too.
 	defer p.cleanUp(ctx, local.OutermostMissing(p.dir), local.OutermostMissing(p.trash.Dir()))
-	if p.checkObject(ctx) {
+	if p.checkWrite(ctx, path) && p.checkDelete(ctx, path) {
 		p.checkTrash(ctx)
 	}
 }
 
-// checkObject writes, reads, lists and deletes one object. It reports whether the object is gone again. If not, more
-// objects would only be left behind too.
-func (p *probe) checkObject(ctx context.Context) bool {
+// checkWrite writes, reads and lists the object at path. It reports whether the object was written.
+func (p *probe) checkWrite(ctx context.Context, path string) bool {
 	ctx, cancel := p.withTimeout(ctx)
 	defer cancel()
 	files := p.files.WithContext(ctx)
 
-	path := p.dir + "/object"
-	if err := p.write(files, path); !p.record("write", err, path+" written", accessRemedy(err, "allow writing (s3:PutObject)")) {
+	if err := p.write(files, path); !p.record("write", err, path+" written", accessRemedy(err, "allow writing ("+writeAction(path)+")")) {
 		if ctx.Err() != nil {
 			p.add(componentStore, "cleanup", Warning, path+" may still be written after doctor has ended", "delete the object manually if it exists")
 		}
@@ -78,13 +87,21 @@ func (p *probe) checkObject(ctx context.Context) bool {
 
 	switch got, err := files.ReadFile(path); {
 	case err != nil:
-		p.fail(componentStore, "read back", err, accessRemedy(err, "allow reading (s3:GetObject)"))
+		p.fail(componentStore, "read back", err, accessRemedy(err, "allow reading ("+readAction(path)+")"))
 	case !bytes.Equal(got, []byte(probeContent)):
 		p.add(componentStore, "read back", Error, path+" differs from what was written", "do not use this object store until you have found the cause")
 	default:
 		p.add(componentStore, "read back", OK, "the content matches", "")
 	}
 	p.checkListing(ctx, files, p.dir, path)
+	return true
+}
+
+// checkDelete deletes the object at path, and reports whether it is gone.
+func (p *probe) checkDelete(ctx context.Context, path string) bool {
+	ctx, cancel := p.withTimeout(ctx)
+	defer cancel()
+	files := p.files.WithContext(ctx)
 
 	err := files.Remove(path)
 	if err == nil {

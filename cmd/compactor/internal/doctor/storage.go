@@ -80,6 +80,34 @@ func accessRemedy(err error, grant string) string {
 	return "check the storage settings, the object store's log and any proxy in front of the store"
 }
 
+// readAction returns the IAM action that permits reading the object at path.
+func readAction(path string) string {
+	if store.IsInTableBucket(path) {
+		return "s3tables:GetTableData"
+	}
+	return "s3:GetObject"
+}
+
+// writeAction returns the IAM action that permits writing the object at path.
+func writeAction(path string) string {
+	if store.IsInTableBucket(path) {
+		return "s3tables:PutTableData"
+	}
+	return "s3:PutObject"
+}
+
+// whyNoDeletes returns why nothing may be deleted below location, or "" if deletes are allowed.
+func (d *doctor) whyNoDeletes(files *store.FS, location string) string {
+	switch {
+	case store.IsInTableBucket(location):
+		return "S3 Tables removes unreferenced files itself"
+	case files.DeletesDisabled() && !d.cfg.Storage.OverrideDeleteDisabled:
+		return "the catalog sends s3.delete-enabled=false"
+	default:
+		return ""
+	}
+}
+
 // checkMetadata reads the table's metadata file, as expiration and orphan removal do.
 func (d *doctor) checkMetadata(files *store.FS) {
 	location := d.table.MetadataLocation()
@@ -91,12 +119,13 @@ func (d *doctor) checkMetadata(files *store.FS) {
 	if end := files.CredentialsExpiration(); !end.IsZero() {
 		message += ", using vended credentials valid until " + end.UTC().Format(time.RFC3339)
 	}
-	if !d.record("read", err, message, accessRemedy(err, "allow reading below the table's location (s3:GetObject)")) {
+	if !d.record("read", err, message, accessRemedy(err, "allow reading below the table's location ("+readAction(location)+")")) {
 		return
 	}
 
-	if files.DeletesDisabled() && !d.cfg.Storage.OverrideDeleteDisabled {
-		d.add(componentStore, "deletes", Warning, "the catalog sends s3.delete-enabled=false: files of expired snapshots are kept, and orphan removal is skipped",
+	// A table bucket needs no deletes, and would reject them after an override.
+	if reason := d.whyNoDeletes(files, location); reason != "" && !store.IsInTableBucket(location) {
+		d.add(componentStore, "deletes", Warning, reason+": files of expired snapshots are kept, and orphan removal is skipped",
 			"set storage.override_delete_disabled to let compactor delete them")
 	}
 }
@@ -109,6 +138,11 @@ func (d *doctor) checkListing(ctx context.Context, files *store.FS, prefix, obje
 	if object != "" {
 		name = "listed"
 		message = "the test object appears in the listing"
+	}
+
+	if store.IsInTableBucket(prefix) {
+		d.add(componentStore, name, Skipped, "S3 Tables supports no listing, and removes unreferenced files itself", "")
+		return
 	}
 
 	found := object == ""

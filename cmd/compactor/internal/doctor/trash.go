@@ -17,11 +17,6 @@ import (
 // checkTrash moves test objects to the probe's trash, restores them and purges their copies, as expire, orphans and
 // restore do. It then says whether deletions can be undone.
 func (p *probe) checkTrash(ctx context.Context) {
-	if p.files.DeletesDisabled() && !p.cfg.Storage.OverrideDeleteDisabled {
-		p.add(componentStore, "undo", OK, "no files are deleted here, because the catalog sends s3.delete-enabled=false", "")
-		return
-	}
-
 	// Two objects are deleted in a batch, which is another request than that for one.
 	paths := []string{p.dir + "/first", p.dir + "/second"}
 	stage := func(run func(context.Context, []string) error) error {
