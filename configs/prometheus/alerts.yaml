@@ -100,6 +100,13 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "no run has finished {{ $labels.table }} for four days: raise --max-duration, or run more often"
+      - alert: CompactorRetentionIsNotMet
+        # The policy ttl or compact.apply_deletes_every should have removed rows
+        # long ago. More time for the runs rarely helps.
+        expr: max by (table) (compactor_table_overdue == 1 or compactor_check_table_overdue == 1)
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.table }} keeps rows past their retention: run compactor check for the cause and the fix"
       - alert: CompactorNeglectsTable
         # The table has the property compactor.disabled or files in Avro or ORC,
         # or its min_partition_idle exceeds its snapshot retention. To silence

@@ -184,3 +184,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, table: a.forgotten}
             exp_annotations: {summary: "a.forgotten has not been compacted for a week and has 500 small files: run compactor inspect"}
+  - name: rows stay past their retention
+    interval: 5m
+    input_series:
+      - {series: compactor_table_overdue, values: "0x24"}
+      - {series: compactor_check_table_overdue, values: "0x24"}
+      - {series: 'compactor_table_overdue{table="a.old_spec"}', values: "1x12 stale"}
+      - {series: 'compactor_check_table_overdue{table="a.old_spec"}', values: "1x12 stale"}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: CompactorRetentionIsNotMet
+        exp_alerts:
+          - exp_labels: {severity: ticket, table: a.old_spec}
+            exp_annotations: {summary: "a.old_spec keeps rows past their retention: run compactor check for the cause and the fix"}
+      - {eval_time: 2h, alertname: CompactorRetentionIsNotMet}

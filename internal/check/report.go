@@ -7,6 +7,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/result"
 	"compactor/internal/textfmt"
 )
 
@@ -200,6 +201,8 @@ type Report struct {
 	Refs             []Ref     `json:"refs"`
 	Findings         []Finding `json:"findings"` // errors first
 	NotChecked       []string  `json:"not_checked,omitempty"`
+	// Overdue lists the retention policies that are not met. They do not affect Status. The caller of Table sets it.
+	Overdue []result.Overdue `json:"overdue,omitempty"`
 
 	// Unreadable lists the checked snapshots whose files cannot be determined, even after a repair has restored files.
 	Unreadable []int64 `json:"-"`

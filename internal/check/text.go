@@ -7,6 +7,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/result"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
@@ -27,7 +28,11 @@ func (r *Report) Text(verbose bool) string {
 	for _, f := range r.Findings {
 		severities[f.Severity]++
 	}
-	fmt.Fprintf(&b, "%s: %s (%s, %s)\n", r.Table, r.Status, textfmt.Count(severities[Error], "error"), textfmt.Count(severities[Warning], "warning"))
+	verdict := string(r.Status)
+	if len(r.Overdue) > 0 {
+		verdict += ", but keeps rows past their retention"
+	}
+	fmt.Fprintf(&b, "%s: %s (%s, %s)\n", r.Table, verdict, textfmt.Count(severities[Error], "error"), textfmt.Count(severities[Warning], "warning"))
 
 	kinds := map[Kind]int{}
 	for _, f := range r.Findings {
@@ -47,6 +52,13 @@ func (r *Report) Text(verbose bool) string {
 		if more := kinds[kind] - findingsPerKind; more > 0 && !verbose {
 			line("not shown", fmt.Sprintf("%s of kind %s (use --verbose)", textfmt.Count(more, "more finding"), kind))
 		}
+	}
+
+	for _, o := range r.Overdue {
+		line("overdue", DescribeOverdue(o))
+		line("  cause", o.Cause)
+		line("  fix", o.Fix)
+		b.WriteString("\n")
 	}
 
 	for _, ref := range r.Refs {
@@ -98,4 +110,16 @@ func (s Snapshot) String() string {
 	default:
 		return fmt.Sprintf("%d (%s, %s)", s.ID, s.At.Format(time.RFC3339), s.Engine)
 	}
+}
+
+// DescribeOverdue names the policy, and says how much is overdue and since when.
+func DescribeOverdue(o result.Overdue) string {
+	text := o.Policy + " is not met"
+	if o.Files > 0 {
+		text += " in " + textfmt.Count(o.Files, "data file")
+	}
+	if !o.Since.IsZero() {
+		text += ", since " + o.Since.UTC().Format(time.DateOnly)
+	}
+	return text
 }

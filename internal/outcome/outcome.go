@@ -34,6 +34,8 @@ var (
 	ErrSkipped = errors.New(string(Skipped))
 	// ErrPartial means that some work was skipped or failed, and the rest was done.
 	ErrPartial = errors.New("partly done")
+	// ErrOverdue means that an intact table has rows that its retention policy should have removed.
+	ErrOverdue = errors.New("a retention policy is not met")
 )
 
 // Signal is the cancellation cause of a context that a signal canceled.
@@ -88,6 +90,7 @@ func classes() []Class {
 		{Failed, 1, "failed, for example because a server is unreachable; earlier commits remain", nil},
 		{Skipped, 3, "", ErrSkipped},
 		{Partial, 3, "partial: some tables, steps or file groups were skipped or failed; the rest succeeded", ErrPartial},
+		{Partial, 7, "overdue: check has found rows that a retention policy should have removed; the table is intact", ErrOverdue},
 		{Deferred, 0, "", nil},
 		{Planned, 0, "", nil},
 		{Done, 0, "success, or nothing to do", nil},

@@ -35,10 +35,11 @@ func FormatChecks(tables []CheckedTable, opts TextOptions) string {
 	healthy := 0
 	for _, group := range groupBy(tables, causeOf) {
 		first := group[0]
-		if opts.Quiet && first.Report.Status == check.Intact {
+		needsAttention := first.Report.Status != check.Intact || len(first.Report.Overdue) > 0
+		if opts.Quiet && !needsAttention {
 			continue
 		}
-		if isHealthy := first.Report.Status == check.Intact && len(first.Report.Findings) == 0; isHealthy && len(tables) > 1 && !opts.Verbose {
+		if isHealthy := !needsAttention && len(first.Report.Findings) == 0; isHealthy && len(tables) > 1 && !opts.Verbose {
 			healthy++
 			for _, what := range first.Report.NotChecked {
 				omissions = append(omissions, remark{table: first.Report.Table, text: what})
@@ -83,7 +84,11 @@ func FormatCheckSummary(tables []CheckedTable, unsupported int, opts TextOptions
 	const unchecked = "could not be checked"
 	names := map[check.Status][]string{}
 	warnings := 0
+	var overdue []string
 	for _, t := range tables {
+		if len(t.Report.Overdue) > 0 {
+			overdue = append(overdue, t.Report.Table)
+		}
 		status := t.Report.Status
 		if t.Err != nil {
 			status = unchecked
@@ -95,7 +100,7 @@ func FormatCheckSummary(tables []CheckedTable, unsupported int, opts TextOptions
 			}
 		}
 	}
-	if opts.Quiet && len(names[check.Intact]) == len(tables) {
+	if opts.Quiet && len(names[check.Intact]) == len(tables) && len(overdue) == 0 {
 		return ""
 	}
 
@@ -107,6 +112,9 @@ func FormatCheckSummary(tables []CheckedTable, unsupported int, opts TextOptions
 	}
 	if unsupported > 0 {
 		text += fmt.Sprintf(", %d unsupported", unsupported)
+	}
+	if len(overdue) > 0 {
+		text += fmt.Sprintf("; %d with overdue rows (%s)", len(overdue), textfmt.JoinTruncated(overdue))
 	}
 	text += countClause("; %s", warnings, "warning")
 	return "\n" + hangingIndent(textfmt.Count(len(tables)+unsupported, "table")+": ", text, opts.Width)

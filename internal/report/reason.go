@@ -28,6 +28,9 @@ func Explain(s *result.Step, checkCommand string, err error) error {
 		s.Expire.Files.LeftReason = leftReason(*s)
 	}
 	s.Notes = append(s.Notes, ttlNotes(s.TTL)...)
+	for _, o := range s.Overdue {
+		s.Notes = append(s.Notes, check.DescribeOverdue(o)+": "+o.Cause+"; "+o.Fix)
+	}
 
 	if s.Code == result.Interrupted {
 		s.Reason = outcome.Message(err) + expireNotes(s.Expire)

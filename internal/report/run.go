@@ -92,7 +92,10 @@ func hasDependentPlans(r result.Run) bool {
 
 // describeBehind names the tables that are behind, up to a limit for each reason. It returns "" if there are none.
 func describeBehind(tables []result.BehindTable) string {
-	labels := map[string]string{result.NotReached: "not reached", result.Unfinished: "unfinished", result.Neglected: "not compacted until a setting changes"}
+	labels := map[string]string{
+		result.NotReached: "not reached", result.HasOverdue: "keeps rows past their retention", result.Unfinished: "unfinished",
+		result.Neglected: "not compacted until a setting changes",
+	}
 	var parts []string
 	for _, group := range groupBy(tables, func(t result.BehindTable) string { return t.Reason }) {
 		var names []string

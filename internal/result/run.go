@@ -106,13 +106,14 @@ type WorkLeft struct {
 // BehindTable is a table whose maintenance is not up to date after the run.
 type BehindTable struct {
 	Table  string `json:"table"`
-	Reason string `json:"reason"`          // not-reached, unfinished or neglected
-	Files  int    `json:"files,omitempty"` // that are left or neglected, as far as they are known
+	Reason string `json:"reason"`          // not-reached, overdue, unfinished or neglected
+	Files  int    `json:"files,omitempty"` // that are overdue, left or neglected, as far as they are known
 }
 
 // Values of BehindTable.Reason.
 const (
 	NotReached = "not-reached" // the run ended before the table's first step
+	HasOverdue = "overdue"     // a retention policy is not met; see Overdue
 	Unfinished = "unfinished"  // a step has left work for the next run
 	Neglected  = "neglected"   // the table has many small files that stay until a setting changes
 )
@@ -120,14 +121,14 @@ const (
 // ManySmallFiles is the number of files to merge from which a table counts as behind.
 const ManySmallFiles = 100
 
-// Behind returns why the table is behind. The reason is empty if it is not.
-func (t *Table) Behind() BehindTable {
+// Behind returns the reasons why the table is behind, if any.
+func (t *Table) Behind() (reasons []BehindTable) {
 	if (t.Status == outcome.Deferred || t.Status == outcome.Stopped) && len(t.Steps) == 0 {
-		return BehindTable{Table: t.Table, Reason: NotReached}
+		return []BehindTable{{Table: t.Table, Reason: NotReached}}
 	}
 
-	var left, neglected int
-	isUnfinished := false
+	var left, neglected, overdue int
+	var isUnfinished, isOverdue bool
 	for _, s := range t.Steps {
 		left += s.FilesLeft
 		if s.TTL != nil {
@@ -135,25 +136,34 @@ func (t *Table) Behind() BehindTable {
 		}
 		neglected += s.NeglectedFiles
 		isUnfinished = isUnfinished || s.WasDeferred
+		for _, o := range s.Overdue {
+			isOverdue = true
+			overdue += o.Files
+		}
+	}
+
+	if isOverdue {
+		reasons = append(reasons, BehindTable{Table: t.Table, Reason: HasOverdue, Files: overdue})
 	}
 	switch {
 	case isUnfinished || left > 0:
-		return BehindTable{Table: t.Table, Reason: Unfinished, Files: left}
+		reasons = append(reasons, BehindTable{Table: t.Table, Reason: Unfinished, Files: left})
 	case neglected >= ManySmallFiles:
-		return BehindTable{Table: t.Table, Reason: Neglected, Files: neglected}
-	default:
-		return BehindTable{}
+		reasons = append(reasons, BehindTable{Table: t.Table, Reason: Neglected, Files: neglected})
 	}
+	return reasons
+}
+
+// IsBehind reports whether Behind has the given reason.
+func (t *Table) IsBehind(reason string) bool {
+	return slices.ContainsFunc(t.Behind(), func(b BehindTable) bool { return b.Reason == reason })
 }
 
 // CountWorkLeft sums up the work left in the report's tables.
 func (r Run) CountWorkLeft() (left WorkLeft) {
 	for _, t := range r.Tables {
-		behind := t.Behind()
-		if behind.Reason != "" {
-			left.Behind = append(left.Behind, behind)
-		}
-		if behind.Reason == NotReached {
+		left.Behind = append(left.Behind, t.Behind()...)
+		if t.IsBehind(NotReached) {
 			left.TablesNotReached++
 		}
 		for _, s := range t.Steps {

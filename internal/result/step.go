@@ -54,6 +54,7 @@ type Step struct {
 	NeglectedFiles    int                `json:"neglected_files,omitempty"`   // small files that stay until a setting changes
 	ReclaimableBytes  int64              `json:"reclaimable_bytes,omitempty"` // an estimate of what a disabled step would free
 	Notes             []string           `json:"notes,omitempty"`             // decisions that the operator may not expect
+	Overdue           []Overdue          `json:"overdue,omitempty"`           // rows that the step's policy should have removed, by cause
 	Skipped           []planner.Skip     `json:"skipped,omitempty"`
 	Failed            []planner.Skip     `json:"failed,omitempty"`
 	Rounds            []Round            `json:"rounds,omitempty"`

@@ -352,6 +352,6 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 // gets an entry in the hint.
 func isFinished(rep result.Step) bool {
 	hasLeftOrphans := rep.Orphans != nil && rep.Orphans.Left > 0
-	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped) > 0 || hasLeftOrphans
+	hasLeftFiles := rep.GroupsLeft+rep.FilesLeft+len(rep.Skipped)+len(rep.Overdue) > 0 || hasLeftOrphans
 	return (rep.Status == outcome.Done || rep.Status == outcome.NothingToDo) && rep.Limitation == "" && rep.Wait == "" && !hasLeftFiles && !rep.WasDeferred
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // Operation is a step as the runner sees it. Traits describes the step, and Run applies it to one table. An Operation
-// may also implement Recurring, ColdFinder, WorkFinder, Reclaimer or SelfLoading.
+// may also implement Recurring, ColdFinder, WorkFinder, OverdueFinder, Reclaimer or SelfLoading.
 type Operation interface {
 	Traits() Traits
 	Run(ctx context.Context, t Target) (result.Step, error)

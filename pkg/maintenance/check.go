@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/apache/iceberg-go/table"
 
@@ -53,7 +54,18 @@ type CheckResult struct {
 	Status string
 	// Findings lists the table's problems, with the errors before the warnings.
 	Findings []Finding
-	Err      error // why the table could not be checked
+	// Overdue lists the retention policies that an intact table does not meet.
+	Overdue []Overdue
+	Err     error // why the table could not be checked
+}
+
+// Overdue describes rows that a retention policy should have removed long ago.
+type Overdue struct {
+	Policy string    // its key, such as "ttl"
+	Files  int       // the data files with such rows, or 0 if that is unknown
+	Since  time.Time // when the first of the rows became due, or zero if that is unknown
+	Cause  string
+	Fix    string
 }
 
 // Finding is one problem of a table.
@@ -66,8 +78,9 @@ type Finding struct {
 }
 
 // Check looks for missing and corrupt files and for wrong metadata. It only reads, and acquires no claim. It returns
-// the most severe error of any table: ErrBroken for a broken table, the error of a table whose check failed, or
-// ErrPartial if only some files could not be checked. The report is valid even with an error.
+// the most severe error of any table: ErrBroken for a broken table, the error of a table whose check failed,
+// ErrPartial if only some files could not be checked, or ErrOverdue if a table's retention policy is not met. The report
+// is valid even with an error.
 //
 // A table that only a glob or All selects is skipped if it has been dropped, or if a limitation such as encryption
 // prevents its check.
@@ -138,6 +151,9 @@ func newCheckReport(raw *report.Checks) CheckReport {
 		for _, f := range t.Report.Findings {
 			out.Findings = append(out.Findings, Finding{Kind: string(f.Kind), Severity: string(f.Severity), File: f.File, Message: f.Message, Fix: f.Fix})
 		}
+		for _, o := range t.Report.Overdue {
+			out.Overdue = append(out.Overdue, Overdue(o))
+		}
 		rep.Tables = append(rep.Tables, out)
 	}
 	return rep
@@ -185,6 +201,9 @@ func checkTable(ctx context.Context, r *runner.Runner, ident table.Identifier, o
 	if errors.Is(err, check.ErrUnknownRef) {
 		err = outcome.Usagef("--branch %v", err)
 	}
+	if err == nil && rep.Status == check.Intact && o.Ref == "" {
+		rep.Overdue, err = t.FindOverdue(ctx, scheduled(RunOptions{}))
+	}
 	return rep, err
 }
 
@@ -194,13 +213,15 @@ func isEncrypted(rep check.Report) bool {
 }
 
 // checkOutcome converts the status of a checked table to the error that determines the exit code: ErrBroken for a
-// broken table, ErrPartial if some files could not be checked, and nil for an intact table.
+// broken table, ErrPartial if some files could not be checked, ErrOverdue for an unmet policy, and otherwise nil.
 func checkOutcome(rep check.Report) error {
-	switch rep.Status {
-	case check.Broken:
+	switch {
+	case rep.Status == check.Broken:
 		return fmt.Errorf("%s: %w", rep.Table, outcome.ErrBroken)
-	case check.Incomplete:
+	case rep.Status == check.Incomplete:
 		return fmt.Errorf("%s: some files could not be checked: %w", rep.Table, outcome.ErrPartial)
+	case len(rep.Overdue) > 0:
+		return fmt.Errorf("%s: %w", rep.Table, outcome.ErrOverdue)
 	default:
 		return nil
 	}

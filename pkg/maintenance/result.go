@@ -179,6 +179,8 @@ var (
 	ErrSkipped = outcome.ErrSkipped
 	// ErrBroken means that a table has missing or corrupt files, or wrong metadata.
 	ErrBroken = outcome.ErrBroken
+	// ErrOverdue means that Check has found rows that the retention policy of an intact table should have removed.
+	ErrOverdue = outcome.ErrOverdue
 	// ErrClaimLost means that the claim was lost before the commit was sent.
 	ErrClaimLost = outcome.ErrClaimLost
 	// ErrClaimHeld means that the wait for the table's claim timed out, typically because another writer holds it.

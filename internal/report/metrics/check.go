@@ -12,6 +12,7 @@ const (
 	nameLastCheckOfAll = "compactor_check_all_timestamp_seconds"
 	nameTableBroken    = "compactor_check_table_broken"
 	nameTableUnchecked = "compactor_check_table_unchecked"
+	nameCheckOverdue   = "compactor_check_table_overdue"
 )
 
 // CheckDefinitions lists the metrics of the check command. They are separate from those of maintenance, so
@@ -26,6 +27,7 @@ func CheckDefinitions() []Definition {
 		{"compactor_check_tables", gauge, []string{"status"}, "Tables of the last check by status: intact, broken, incomplete or failed."},
 		{nameTableBroken, gauge, []string{"table"}, "1 for each broken table, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameTableUnchecked, gauge, []string{"table"}, "1 for each table whose latest check failed or was incomplete, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameCheckOverdue, gauge, []string{"table"}, "1 for each table in which the latest check has found rows past their retention, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_check_findings", gauge, []string{"kind", "severity"}, "Findings of the last check."},
 		{"compactor_check_files", gauge, nil, "Data and delete files whose existence and size were checked."},
 		{"compactor_check_read_bytes", gauge, nil, "Bytes of data and delete files whose contents were checked."},
@@ -51,7 +53,7 @@ func PublishCheck(ctx context.Context, target Target, run CheckRun) error {
 func collectCheck(run CheckRun, earlier published) *collector {
 	c := register(CheckDefinitions(), map[string][]string{
 		"compactor_check_tables": {string(check.Intact), string(check.Broken), string(check.Incomplete)},
-		nameTableBroken:          {""}, nameTableUnchecked: {""},
+		nameTableBroken:          {""}, nameTableUnchecked: {""}, nameCheckOverdue: {""},
 	})
 	c.set("compactor_check_timestamp_seconds", unixSeconds(run.Finished))
 	c.set("compactor_check_duration_seconds", run.Finished.Sub(run.Started).Seconds())
@@ -68,6 +70,7 @@ func collectCheck(run CheckRun, earlier published) *collector {
 
 	broken := map[string]float64{}
 	unchecked := map[string]float64{}
+	overdue := map[string]float64{}
 	for _, table := range run.Failed {
 		unchecked[table] = 1
 	}
@@ -88,8 +91,13 @@ func collectCheck(run CheckRun, earlier published) *collector {
 		case run.AllRefs:
 			broken[t.Table] = 0
 			unchecked[t.Table] = 0
+			overdue[t.Table] = 0
+		}
+		if len(t.Overdue) > 0 {
+			overdue[t.Table] = 1
 		}
 	}
+	c.setTables(nameCheckOverdue, earlier, overdue, run.Gone)
 	c.setTables(nameTableBroken, earlier, broken, run.Gone)
 	c.setTables(nameTableUnchecked, earlier, unchecked, run.Gone)
 	return c

@@ -31,6 +31,7 @@ const (
 	nameTableExitCode = "compactor_table_exit_code"
 	nameTableDisabled = "compactor_table_disabled"
 	nameTableBehind   = "compactor_table_behind"
+	nameTableOverdue  = "compactor_table_overdue"
 	nameNeglected     = "compactor_table_neglected_files"
 	nameNotApplicable = "compactor_steps_not_applicable"
 )
@@ -52,6 +53,7 @@ func Definitions() []Definition {
 		{nameTableExitCode, gauge, []string{"table"}, "Exit code of each table whose latest maintenance was unsuccessful, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameTableDisabled, gauge, []string{"table"}, "1 for each table that a property, the configuration or ColdFront disables, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameTableBehind, gauge, []string{"table"}, "1 for each table that its latest run did not reach or left unfinished, for up to 50 tables. The series with an empty table label is always 0."},
+		{nameTableOverdue, gauge, []string{"table"}, "1 for each table in which its latest run has left rows past their retention, for up to 50 tables. The series with an empty table label is always 0."},
 		{nameNeglected, gauge, []string{"table"}, "Small files that stay in each table until a setting changes, for up to 50 tables. The series with an empty table label is always 0."},
 		{"compactor_steps", gauge, []string{"step", "status"}, "Steps of the last run by status."},
 		{nameNotApplicable, gauge, []string{"step", "reason"}, "Steps of the last run that skipped a table, or some of its files, because they do not apply. These are not failures."},
@@ -89,7 +91,7 @@ func labelValues() map[string][]string {
 		"compactor_files": {"in", "out"}, "compactor_bytes": {"in", "out"}, "compactor_rows": {"in", "out", "deleted"},
 		"compactor_manifests": {"in", "out"}, "compactor_deletes": {"deleted", "failed", "left"}, nameTableExitCode: {""},
 		"compactor_deleted_bytes": {"freed", "trashed"}, "compactor_step_duration_seconds": result.ScheduledSteps(),
-		nameTableDisabled: {""}, nameNeglected: {""}, nameTableBehind: {""}, "compactor_store_bytes": {"in", "out"},
+		nameTableDisabled: {""}, nameNeglected: {""}, nameTableBehind: {""}, nameTableOverdue: {""}, "compactor_store_bytes": {"in", "out"},
 	}
 	for _, status := range outcome.Statuses() {
 		out["compactor_tables"] = append(out["compactor_tables"], string(status))
@@ -203,6 +205,7 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 	c.setTables(nameTableExitCode, earlier, exitCodes, gone)
 	c.setNeglect(rep, earlier, gone)
 	c.setBehind(rep, earlier, gone)
+	c.setOverdue(rep, earlier, gone)
 	return c
 }
 
@@ -210,14 +213,32 @@ func collect(rep result.Run, earlier published, gone Gone) *collector {
 func (c *collector) setBehind(rep result.Run, earlier published, gone Gone) {
 	behind := map[string]float64{}
 	for _, t := range rep.Tables {
-		reason := t.Behind().Reason
-		if reason == result.NotReached || reason == result.Unfinished {
+		if t.IsBehind(result.NotReached) || t.IsBehind(result.Unfinished) {
 			behind[t.Table] = 1
-		} else if slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Step == result.StepCompact }) {
+		} else if hasStep(t, result.StepCompact) {
 			behind[t.Table] = 0
 		}
 	}
 	c.setTables(nameTableBehind, earlier, behind, gone)
+}
+
+// setOverdue sets the metric of the tables that do not meet a retention policy. Only a scheduled run applies all policies,
+// and can show that they are met.
+func (c *collector) setOverdue(rep result.Run, earlier published, gone Gone) {
+	overdue := map[string]float64{}
+	for _, t := range rep.Tables {
+		isScheduled := hasStep(t, result.StepCompact) && hasStep(t, result.StepExpire)
+		if t.IsBehind(result.HasOverdue) {
+			overdue[t.Table] = 1
+		} else if isScheduled {
+			overdue[t.Table] = 0
+		}
+	}
+	c.setTables(nameTableOverdue, earlier, overdue, gone)
+}
+
+func hasStep(t result.Table, name string) bool {
+	return slices.ContainsFunc(t.Steps, func(s result.Step) bool { return s.Step == name })
 }
 
 // setNeglect sets the metrics of the tables that are not being compacted. Only a compaction that has found the table
