@@ -161,7 +161,7 @@ const (
 func TestDoubt_SweepOverCatalogErrors(t *testing.T) {
 	testenv.Integration(t)
 	t.Parallel()
-	const maxRequests = 8
+	const maxRequests = 10
 	faults := map[string]testenv.Action{
 		"bad request":   unknownBadRequest(),
 		"unauthorized":  icebergError(http.StatusUnauthorized, "NotAuthorizedException", "no"),
