@@ -111,7 +111,7 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/catalog, compactor/internal/config, compactor/internal/outcome, compactor/internal/redact,
-            compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt,
+            compactor/internal/step/ttl, compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt,
             compactor/internal/gc, compactor/internal/trash, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         check:

@@ -43,6 +43,8 @@ func TestTTL_Reports(t *testing.T) {
 	done := f.textOf("run")
 	require.Regexp(t, `(?s)ttl +dropped 2 partitions .*compact .*Total: 2 old rows dropped`, done)
 	require.Contains(t, done, last)
+	require.Regexp(t, `undo +compactor ttl --undo .*`+f.ident[1], done)
+	require.Contains(t, done, "with day before "+time.Now().UTC().AddDate(0, 0, -34).Format(time.DateOnly)+"\n")
 	require.NotContains(t, done, "rollback")
 	require.Len(t, tabletest.Rows(t, f.load()), 1)
 }

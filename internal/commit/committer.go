@@ -77,8 +77,9 @@ type Config struct {
 	// WaitsForPublish postpones the step while a commit to main would keep a write-audit-publish job from publishing its
 	// branch or staged snapshot; see CheckPublished. Without it, the step commits regardless. Scheduled runs set it.
 	WaitsForPublish bool
-	// MoveBranches names the branches that the operator lets a commit to main take along, although it removes rows.
-	MoveBranches []string
+	// MayMoveBranch reports whether the operator lets a commit to main take a branch along, although the commit changes
+	// rows. Nil permits no branch.
+	MayMoveBranch func(name string) bool
 
 	// MaxHold is how long a round holds the claim before it yields to a waiting writer. 0 means that the round keeps
 	// the claim throughout.

@@ -48,7 +48,7 @@ func (t *transaction) send(ctx context.Context) (req Request, v verdict, err err
 	}
 
 	// A bug in staging must not cause an unrelated update or a commit without compare-and-swap.
-	if err := checkRequest(req, t.committer.cfg.MoveBranches...); err != nil {
+	if err := checkRequest(req, t.committer.permittedBranches(req.base)...); err != nil {
 		return req, v, err
 	}
 

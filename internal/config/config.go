@@ -170,10 +170,11 @@ func (p Policy) BookmarkKeyList() []string { return textfmt.SplitList(p.Bookmark
 
 // TTL configures the removal of old partitions. Only an entry that names a table can set it.
 type TTL struct {
-	Enabled      bool // No key sets it. It is true if an entry gives the table this policy.
-	Column       string
+	Enabled      bool // It is true if an entry gives the table this policy, and no entry turns it off.
+	Column       TimeColumn
 	OlderThan    Retention
-	MoveBranches string // Comma-separated.
+	AllowEmpty   bool
+	MoveBranches string // Comma-separated globs.
 }
 
 // Compact configures data file compaction.

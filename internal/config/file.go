@@ -22,6 +22,14 @@ type setting struct {
 	origin Origin
 }
 
+// assign parses the setting of an entry into the field that ptr points to.
+func (s setting) assign(ptr any) error {
+	if column, isColumn := ptr.(*TimeColumn); isColumn {
+		return column.set(s)
+	}
+	return parseInto(ptr, s.raw)
+}
+
 // file holds the unparsed values of a configuration file.
 type file struct {
 	// settings are the values by key.
@@ -201,9 +209,6 @@ func (s schema) suggest(section, name string) string {
 	if namesTTL(name) && s[keyTTLColumn] == nil {
 		return ttlAdvice
 	}
-	if section == sectionTTL && name == "enabled" {
-		return "; to turn ttl off, remove its section"
-	}
 
 	var inOtherSections []string
 	for _, full := range slices.Sorted(maps.Keys(s)) {
@@ -267,6 +272,7 @@ func (r *reader) readEntry(sc scope, full string, k, v *yaml.Node) {
 	switch {
 	case isKey:
 		_, mapping := known.newValue().(*Properties)
+		mapping = mapping || (full == keyTTLColumn && v.Kind == yaml.MappingNode)
 		if known.isList && known.name == full && v.Kind == yaml.SequenceNode {
 			if v = r.joinList(known, label, v); v == nil {
 				return

@@ -61,14 +61,18 @@ func (n NearMiss) describe(keys []string) string {
 	case MatchTable(n.Meant.Glob, n.Example):
 		owner = n.Meant.Glob
 	}
-	return fmt.Sprintf("%s; if the entry is meant for another table, give %s its own entry that sets %s", text, owner, strings.Join(keys, " and "))
+	text = fmt.Sprintf("%s; if the entry is meant for another table, give %s its own entry that sets %s", text, owner, strings.Join(keys, " and "))
+	if slices.Contains(keys, sectionTTL) {
+		text += ", such as ttl: {enabled: false}"
+	}
+	return text
 }
 
 // WouldKeepMore reports whether the pattern of miss would prevent a deletion if it matched the table. The pattern must
 // look like a misspelling of the table's name; see LooksMisspelled. It ignores miss.Meant.
 func (c *Config) WouldKeepMore(miss NearMiss, table string, props map[string]string) bool {
 	miss.Meant = Reading{Glob: respell(miss.Pattern, table)}
-	return len(c.keysMissedBy(miss, table, props)) > 0
+	return slices.ContainsFunc(c.keysMissedBy(miss, table, props), func(key string) bool { return key != sectionTTL })
 }
 
 // IsSettled reports whether the table's own entries set every key with which the entry of miss governs deletions. The
@@ -93,14 +97,23 @@ func (c *Config) unsettledKeys(miss NearMiss, table string) []string {
 		isCorrection := miss.Kind != Renamed && entry.Match == miss.Meant.Glob
 		isOwn := isCorrection || !IsGlob(entry.Match)
 		if isOwn && c.Matches(entry.Match, table) {
-			keys = slices.DeleteFunc(keys, func(key string) bool { _, isSet := entry.Set[key]; return isSet })
+			keys = slices.DeleteFunc(keys, entry.decides)
 		}
 	}
 	return keys
 }
 
+// decides reports whether the entry sets one of the results of deletionKeys.
+func (t *TablePolicy) decides(key string) bool {
+	if key == sectionTTL {
+		return t.hasTTL() || t.turnsOffTTL()
+	}
+	_, isSet := t.Set[key]
+	return isSet
+}
+
 // keysMissedBy returns the keys that govern deletions, and that would get another value if the pattern of miss matched
-// the table. Unless the kind is OtherSyntax, that value must keep more snapshots or files.
+// the table. Unless the kind is OtherSyntax, that value must keep more snapshots or files, or be a time to live.
 func (c *Config) keysMissedBy(miss NearMiss, table string, props map[string]string) (keys []string) {
 	unsettled := c.unsettledKeys(miss, table)
 	if miss.Entry == nil {
@@ -115,6 +128,9 @@ func (c *Config) keysMissedBy(miss NearMiss, table string, props map[string]stri
 
 	if slices.Contains(unsettled, keyDisabled) {
 		keys = append(keys, keyDisabled)
+	}
+	if slices.Contains(unsettled, sectionTTL) && corrected.TTL != p.TTL {
+		keys = append(keys, sectionTTL)
 	}
 	for _, k := range policyKeys() {
 		if !slices.Contains(unsettled, k.name) {
@@ -136,6 +152,9 @@ func (t *TablePolicy) deletionKeys() (keys []string) {
 	if t.Disabled {
 		keys = append(keys, keyDisabled)
 	}
+	if t.hasTTL() {
+		keys = append(keys, sectionTTL)
+	}
 	for key := range t.Set {
 		if key != keyDisabled && (governsDeletion(key) || key == keyBookmarks) {
 			keys = append(keys, key)
@@ -152,4 +171,18 @@ func (c *Config) NamedEntries() (entries []*TablePolicy) {
 		}
 	}
 	return entries
+}
+
+// CheckMissedTTL returns an IgnoredError if one of misses has a time to live that was probably meant for the table.
+func (c *Config) CheckMissedTTL(table string, props map[string]string, misses []NearMiss) error {
+	var found IgnoredError
+	for _, miss := range misses {
+		if miss.Meant.Matches(table) && slices.Contains(c.keysMissedBy(miss, table, props), sectionTTL) {
+			found = append(found, miss.describe([]string{sectionTTL}))
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return found
 }

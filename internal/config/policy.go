@@ -132,9 +132,11 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 	applyTablePolicy(&p, origins, owner)
 	p.Compact.dropLimitsOfOtherTarget(origins)
 	bookmarkKeys := slices.Concat(c.Defaults.BookmarkKeyList(), owner.BookmarkKeyList())
+	isTTLOff := false
 	for _, t := range c.Tables {
 		if c.Matches(t.Match, table) {
 			applyTablePolicy(&p, origins, t)
+			isTTLOff = isTTLOff || t.turnsOffTTL()
 			bookmarkKeys = append(bookmarkKeys, t.BookmarkKeyList()...)
 		}
 	}
@@ -146,7 +148,10 @@ func (c *Config) resolve(table string, props map[string]string) (Policy, map[str
 		}
 	}
 
-	p.TTL.Enabled = p.TTL.Column != ""
+	if isTTLOff {
+		p.TTL = TTL{}
+	}
+	p.TTL.Enabled = p.TTL.Column != (TimeColumn{})
 
 	// Bookmark keys add up instead of overriding each other, because a key that is left out makes its job duplicate rows.
 	slices.Sort(bookmarkKeys)
@@ -332,7 +337,7 @@ func (m *merger) mergeTables() {
 			if !given {
 				continue
 			}
-			if err := parseInto(k.field(&t), s.raw); err != nil {
+			if err := s.assign(k.field(&t)); err != nil {
 				m.violations.add(s.origin.Name, s.origin, "%v", err)
 				continue
 			}

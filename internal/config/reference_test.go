@@ -106,6 +106,8 @@ func typeLabel(ptr any) string {
 		return "URL"
 	case *Properties:
 		return "mapping"
+	case *TimeColumn:
+		return "string or mapping"
 	}
 	return "string"
 }

@@ -55,6 +55,7 @@ type Options struct {
 	// Expiring has the IDs of the snapshots that can expire, and ForStreams those that only streaming writers keep.
 	Expiring, ForStreams map[int64]bool
 	BlockedBy            string // the setting that keeps expiration from deleting files, if any
+	HasTTL               bool   // see planner.Partitioning
 }
 
 const (
@@ -109,7 +110,7 @@ func Table(ctx context.Context, tbl *table.Table, o Options) (Health, error) {
 
 	h.Snapshots = summarizeSnapshots(md, o.Now, t.storage.written)
 	h.Storage = t.storage.finish(ctx, tbl)
-	partitioning := planner.Partitioning{Partitions: h.Partitions.Count, Files: h.Data.Files, Bytes: h.Data.Bytes, OlderSpecFiles: h.Data.OlderSpecFiles}
+	partitioning := planner.Partitioning{Partitions: h.Partitions.Count, Files: h.Data.Files, Bytes: h.Data.Bytes, OlderSpecFiles: h.Data.OlderSpecFiles, HasTTL: o.HasTTL}
 	notes := []string{partitioning.Advice(o.TargetFileSize), writer.OtherOptimizer(md, time.Time{}, o.Now), t.positionsNote(), t.specNote()}
 	h.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return h, nil

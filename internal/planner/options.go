@@ -149,6 +149,8 @@ type Options struct {
 	// ClusterBy is a comma-separated list of clustering columns. With it, sortorder.StrategyAuto means
 	// sortorder.StrategyHilbert.
 	ClusterBy string
+	// HasTTL means that the table's old partitions are dropped. It affects only the advice; see Partitioning.
+	HasTTL bool `json:"-"`
 	// Memory is the limit in bytes for one group, or 0 for no limit. Groups that need more are skipped.
 	Memory int64
 	// Reserved is the part of Memory, in bytes, that the caller needs, for example for upload buffers. The caller

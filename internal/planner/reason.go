@@ -19,6 +19,7 @@ type Partitioning struct {
 	Partitions     int
 	Files, Bytes   int64 // of all data files
 	OlderSpecFiles int64 // data files that stay in a previous partition spec
+	HasTTL         bool  // old partitions are dropped, so coarser partitions would keep rows longer
 }
 
 // Advice returns a message that suggests a coarser partition spec if the partitions are too small for compaction to
@@ -26,7 +27,7 @@ type Partitioning struct {
 // target is the target file size in bytes.
 func (p Partitioning) Advice(target int64) string {
 	hasChangedSpec := 2*p.OlderSpecFiles > p.Files // Another change would not affect those files either.
-	if hasChangedSpec || p.Partitions < manyPartitions || p.Bytes/int64(p.Partitions) >= target/tinyPartitionsIn {
+	if hasChangedSpec || p.HasTTL || p.Partitions < manyPartitions || p.Bytes/int64(p.Partitions) >= target/tinyPartitionsIn {
 		return ""
 	}
 	return fmt.Sprintf("%s hold only %s each on average, and files cannot be merged across partitions: consider a coarser partition spec",
@@ -106,7 +107,7 @@ func (g *grouper) explainDeletes() string {
 // explainPartitions returns a suffix for Plan.Reason if files stay in a previous partition spec, or if the partitions
 // are too small for compaction to help. Otherwise it returns "".
 func (g *grouper) explainPartitions() (clauses string) {
-	p := Partitioning{Partitions: len(g.plan.Snapshot.ByPartition()), Files: int64(len(g.plan.Snapshot.Data)), Bytes: g.plan.Live.Bytes}
+	p := Partitioning{Partitions: len(g.plan.Snapshot.ByPartition()), Files: int64(len(g.plan.Snapshot.Data)), Bytes: g.plan.Live.Bytes, HasTTL: g.options.HasTTL}
 	for _, e := range g.plan.Snapshot.Data {
 		if g.coarseSpecs[e.Spec()] {
 			p.OlderSpecFiles++

@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"time"
 
 	"compactor/internal/result"
 	"compactor/internal/textfmt"
@@ -10,14 +9,16 @@ import (
 
 func ttlReason(s result.Step) string {
 	t := s.TTL
-	before := t.Column + " before " + t.Cutoff.Format(time.RFC3339)
 	switch s.Code {
 	case result.NoOldPartitions:
-		return "no partition has only rows with " + before
+		if t.OldestPartition.IsZero() {
+			return "nothing to drop"
+		}
+		return "nothing to drop; the oldest partition is " + textfmt.Time(t.OldestPartition)
 	case result.DropPlanned:
-		return fmt.Sprintf("would drop %s with %s", describeDropped(t.Dropped), before)
+		return "would drop " + describeDrop(t)
 	case result.PartitionsDropped:
-		reason := fmt.Sprintf("dropped %s with %s", describeDropped(t.Dropped), before)
+		reason := "dropped " + describeDrop(t)
 		if s.Limits.Rounds > 0 {
 			reason += fmt.Sprintf("; the rest is left for the next run (claim.max_rounds is %d)", s.Limits.Rounds)
 		}
@@ -25,6 +26,10 @@ func ttlReason(s result.Step) string {
 	default:
 		return ""
 	}
+}
+
+func describeDrop(t *result.TTL) string {
+	return fmt.Sprintf("%s with %s before %s", describeDropped(t.Dropped), t.Column, textfmt.Time(t.DroppedBefore))
 }
 
 func describeDropped(d result.Dropped) string {
@@ -46,7 +51,7 @@ func ttlNotes(t *result.TTL) (notes []string) {
 	return notes
 }
 
-// writeDropped names the snapshot from which dropped rows can be recovered. It also does after a step has stopped early,
+// writeDropped says how dropped rows can be recovered. It also does after a step has stopped early,
 // whose reason then lacks the counts.
 func writeDropped(line lineFunc, s result.Step) {
 	t := s.TTL
@@ -54,12 +59,15 @@ func writeDropped(line lineFunc, s result.Step) {
 		return
 	}
 	if s.Code == result.Interrupted {
-		line("dropped", "%s with %s before %s", describeDropped(t.Dropped), t.Column, t.Cutoff.Format(time.RFC3339))
+		line("dropped", "%s", describeDrop(t))
 	}
 	if t.RemovesLastRows {
-		line("warning", "the table has no newer row")
+		line("warning", "the table has no current row")
 	}
 	line("before", "snapshot %d is the last that has these rows", *t.LastSnapshot)
+	if t.UndoCommand != "" {
+		line("undo", "%s", t.UndoCommand)
+	}
 }
 
 func writeTTL(line lineFunc, s result.Step) {

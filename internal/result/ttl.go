@@ -7,10 +7,17 @@ type TTL struct {
 	Column string    `json:"column"`
 	Cutoff time.Time `json:"cutoff,omitzero"` // partitions that end no later than this are dropped; in UTC
 	Dropped
+	DroppedBefore time.Time `json:"dropped_before,omitzero"` // the end of the newest dropped partition
+	// IsBacklog is true for a drop of over a quarter of the rows that includes a partition which was due over a week ago.
+	IsBacklog bool `json:"backlog,omitempty"`
+	// OldestPartition is the start of the oldest partition that is not due yet.
+	OldestPartition time.Time `json:"oldest_partition,omitzero"`
 	// LastSnapshot is the last snapshot that has the dropped rows.
 	LastSnapshot *int64 `json:"last_snapshot_with_rows,omitempty"`
 	FilesLeft    int    `json:"files_left"` // in old partitions, for the next run
-	// RemovesLastRows is true if no row with a later time remains.
+	// UndoCommand gets the dropped rows back. It is empty in a dry run.
+	UndoCommand string `json:"-"`
+	// RemovesLastRows is true if no row remains whose time is between the cutoff and now.
 	RemovesLastRows bool `json:"removes_last_rows,omitempty"`
 
 	// Unpartitioned, Unwritable and Contradicted count data files that stay whatever their age.

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/rs/zerolog"
 
 	"compactor/internal/config"
+	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/tablename"
 )
@@ -102,11 +102,7 @@ func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
 	if op.Traits().Name != result.StepExpire {
 		return
 	}
-	r, log := t.Runner, t.Runner.Log
-	if r.QuietWarnings {
-		log = log.Level(zerolog.WarnLevel)
-	}
-
+	r := t.Runner
 	ident := t.Table.Identifier()
 	for _, miss := range r.unmatched {
 		isSuspect := config.LooksMisspelled(miss.Pattern, policyName(ident)) && r.Config.WouldKeepMore(miss, policyName(ident), t.Table.Properties())
@@ -114,10 +110,24 @@ func (t Target) warnAboutResemblances(ctx context.Context, op Operation) {
 			continue
 		}
 		if !r.lookUpPattern(ctx, miss.Pattern).isForOthers(r.Config, ident) {
-			log.Warn().Str("glob", miss.Pattern).Str("table", t.Name).Msg("a pattern matches no table, but resembles one whose snapshots expire")
+			r.Alert().Str("glob", miss.Pattern).Str("table", t.Name).Msg("a pattern matches no table, but resembles one whose snapshots expire")
 		}
 	}
 }
 
 // unmatchedPattern is the key under which a run remembers that it has warned about a pattern.
 type unmatchedPattern string
+
+// MissedTTL returns a failed result of the step ttl if the table has no such policy, but an entry that has one was
+// probably meant for it. A scheduled run would otherwise leave out the step without a word. The error is nil otherwise.
+func (t Target) MissedTTL() (result.Step, error) {
+	props := t.Table.Properties()
+	if _, isDisabled := t.Runner.tableDisabled(t.Table.Identifier(), props); isDisabled || t.Policy.TTL.Enabled {
+		return result.Step{}, nil
+	}
+	err := t.Runner.Config.CheckMissedTTL(policyName(t.Table.Identifier()), props, t.missedEntries())
+	if err == nil {
+		return result.Step{}, nil
+	}
+	return result.Step{Step: result.StepTTL, Status: outcome.Failed, Reason: err.Error()}, outcome.Mark(outcome.ErrUsage, err)
+}

@@ -34,6 +34,7 @@ func (t Target) PlanOptions() planner.Options {
 		Strategy:                 p.Strategy,
 		SortBy:                   p.SortOrder,
 		ClusterBy:                p.ClusterBy,
+		HasTTL:                   t.Policy.TTL.Enabled,
 		Memory:                   t.Memory,
 		Reserved:                 ReservedMemory(t.Runner.Budget.ParallelGroups),
 	}

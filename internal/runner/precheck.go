@@ -126,6 +126,9 @@ func (t Target) precheck(ctx context.Context, j Job, memory int64) (result.Table
 	if _, needsPreparation, _ := estimate.prepare(ctx, j); needsPreparation {
 		return result.Table{}, isUnknown
 	}
+	if _, err := t.MissedTTL(); err != nil {
+		return result.Table{}, isUnknown
+	}
 
 	out := result.Table{Table: t.Name}
 	worst := isIdle

@@ -65,7 +65,7 @@ func (t Target) trackName(ctx context.Context, j Job) {
 	r, h := t.Runner, t.hint
 	entries := r.Config.NamedEntries()
 	deletes := slices.ContainsFunc(j.Steps, func(op Operation) bool {
-		return op.Traits().Name == result.StepExpire || op.Traits().Name == result.StepOrphans
+		return slices.Contains([]string{result.StepTTL, result.StepExpire, result.StepOrphans}, op.Traits().Name)
 	})
 	if len(entries) == 0 || (j.Explicit && !deletes) {
 		return

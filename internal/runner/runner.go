@@ -43,8 +43,7 @@ type Runner struct {
 	Progress *progress.Sink // may be nil
 	// Commands builds the commands that reports and errors suggest to the operator.
 	Commands textfmt.Commands
-	// QuietWarnings is true if Log omits warnings only because of --quiet. The warnings about ignored settings that
-	// could govern a deletion are then logged anyway. So are those about misspelled patterns, if the run expires snapshots.
+	// QuietWarnings is true if Log omits warnings only because of --quiet. Those of Alert are then logged anyway.
 	QuietWarnings bool
 	// QuietErrors omits the errors of steps from the log. It is set if the log and the report go to the same
 	// destination, where each error would appear twice.
@@ -109,6 +108,15 @@ func (r *Runner) NewRun(options ...any) (*Runner, error) {
 		run.Deletes = gc.NewBudget(r.Budget.MaxDeletes)
 	}
 	return &run, nil
+}
+
+// Alert starts a warning that --quiet does not hide, so that cron mails it.
+func (r *Runner) Alert() *zerolog.Event {
+	log := r.Log
+	if r.QuietWarnings {
+		log = log.Level(zerolog.WarnLevel)
+	}
+	return log.Warn()
 }
 
 // Hooked lets the runner's TestHook change value, and returns the result. Without a hook, as in production, it returns

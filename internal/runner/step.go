@@ -150,22 +150,30 @@ func (t Target) runStep(ctx context.Context, op Operation) (result.Step, error) 
 		rep = result.Step{Step: op.Traits().Name, Status: outcome.Failed, Reason: err.Error()}
 	}
 
-	// Log the outcome. A cause that fails many tables is logged only for the first.
-	log := t.Log.With().Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status)).Logger()
 	if err != nil {
-		isNew := t.Runner.recordCause(err)
-		if isNew && !t.Runner.QuietErrors {
-			log.Error().Err(err).Msg("step failed")
-		}
-		return rep, fmt.Errorf("%s: %w", t.Name, err)
+		return rep, t.logFailure(rep, err)
 	}
 
 	level := zerolog.InfoLevel
 	if rep.Status == outcome.NothingToDo || rep.IsNotApplicable() {
 		level = zerolog.DebugLevel // The report says the same in fewer lines.
 	}
-	log.WithLevel(level).Str("reason", rep.Reason).Msg("step finished")
+	t.describe(t.Log.WithLevel(level), rep).Str("reason", rep.Reason).Msg("step finished")
 	return rep, nil
+}
+
+// logFailure logs the error of a step, and returns it with the table's name. A cause that fails many tables is logged only
+// for the first.
+func (t Target) logFailure(rep result.Step, err error) error {
+	isNew := t.Runner.recordCause(err)
+	if isNew && !t.Runner.QuietErrors {
+		t.describe(t.Log.Error(), rep).Err(err).Msg("step failed")
+	}
+	return fmt.Errorf("%s: %w", t.Name, err)
+}
+
+func (t Target) describe(event *zerolog.Event, rep result.Step) *zerolog.Event {
+	return event.Str("table", t.Name).Str("step", rep.Step).Str("status", string(rep.Status))
 }
 
 // wasDroppedDuringStep reports whether a step's error can be ignored, because the table was dropped or re-created while

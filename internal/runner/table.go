@@ -81,6 +81,10 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		if len(out.Steps) == 0 {
 			tgt.trackName(ctx, j)
 			tgt.warnAboutProperties()
+			if rep, err := tgt.MissedTTL(); err != nil && !j.Explicit {
+				out.Steps = append(out.Steps, rep)
+				errs = append(errs, tgt.logFailure(rep, err))
+			}
 		}
 		stepTarget = tgt.forStep(op, j)
 		if i == 0 {

@@ -189,8 +189,7 @@ func (t Target) warnAboutProperties() {
 	if t.Runner.QuietWarnings {
 		err := cmp.Or(t.ValidateProperties(result.StepExpire), t.ValidateProperties(result.StepOrphans))
 		if err != nil && !t.Runner.wasWarned(err.Error()) {
-			loud := log.Level(zerolog.WarnLevel)
-			loud.Warn().Err(err).Msg("a setting is ignored; the deletions that it could govern will fail")
+			t.Runner.Alert().Str("table", t.Name).Err(err).Msg("a setting is ignored; the deletions that it could govern will fail")
 		}
 	}
 

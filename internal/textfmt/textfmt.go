@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
@@ -95,4 +96,13 @@ func SplitList(raw string) (elements []string) {
 		}
 	}
 	return elements
+}
+
+// Time formats t in UTC: as a date at midnight, and otherwise with the time of day.
+func Time(t time.Time) string {
+	t = t.UTC()
+	if t.Equal(t.Truncate(24 * time.Hour)) {
+		return t.Format(time.DateOnly)
+	}
+	return t.Format("2006-01-02 15:04 MST")
 }

@@ -236,6 +236,7 @@ func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error)
 		MinInputFiles: p.Compact.MinInputFiles, RequireGain: t.PlanOptions().RequireGain,
 		ManifestSize: int64(p.Manifests.TargetSize), Where: where, Now: t.Runner.Budget.Now(),
 		Order: sortorder.Request{Strategy: p.Compact.Strategy, SortBy: p.Compact.SortOrder, ClusterBy: p.Compact.ClusterBy}, Memory: t.Memory,
+		HasTTL: p.TTL.Enabled,
 	})
 }
 
@@ -244,6 +245,9 @@ func measureHealth(ctx context.Context, t runner.Target) (inspect.Health, error)
 // already hold the table's measurements.
 func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 	tgt.ManifestsOnly = true
+	if rep, err := tgt.MissedTTL(); err != nil {
+		h.Steps = append(h.Steps, inspect.StepPrediction{Step: rep.Step, Reason: tablename.EscapeAndJoinLines(rep.Reason), Fails: true})
+	}
 	for _, op := range tgt.Runner.ScheduledFor(tgt.Table.Identifier(), scheduled(RunOptions{})) {
 		name := op.Traits().Name
 		// Reuse the measurements in h, instead of estimating the storage or listing the files again.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/commit"
+	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/runner"
@@ -30,6 +32,7 @@ type TTLResult struct {
 	Result
 
 	Cutoff            time.Time // partitions that end no later than this are dropped
+	DroppedBefore     time.Time // the end of the newest dropped partition
 	Partitions, Files int
 	// Rows includes the rows that equality deletes had already removed.
 	Rows, Bytes int64
@@ -39,7 +42,10 @@ type TTLResult struct {
 
 func newTTLResult(s result.Step) TTLResult {
 	t := cmp.Or(s.TTL, &result.TTL{})
-	return TTLResult{Result: newResult(s), Cutoff: t.Cutoff, Partitions: t.Partitions, Files: t.Files, Rows: t.Rows, Bytes: t.Bytes, LastSnapshot: t.LastSnapshot}
+	return TTLResult{
+		Result: newResult(s), Cutoff: t.Cutoff, DroppedBefore: t.DroppedBefore,
+		Partitions: t.Partitions, Files: t.Files, Rows: t.Rows, Bytes: t.Bytes, LastSnapshot: t.LastSnapshot,
+	}
 }
 
 // TTL removes rows: it drops the partitions of main that are older than the table's ttl policy permits. It commits
@@ -59,26 +65,43 @@ type ttlOp struct{}
 func (ttlOp) Traits() runner.Traits { return runner.Traits{Name: result.StepTTL, IsOptIn: true} }
 
 func (ttlOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
-	p := t.Policy.TTL
-	if p.Column == "" {
+	if t.Policy.TTL.Column == (config.TimeColumn{}) {
 		return explained(t, result.Step{Step: result.StepTTL, Status: outcome.Failed}, outcome.Usagef(
 			"the table has no ttl policy; add an entry under tables, such as {match: %s, ttl: {column: event_time, older_than: 30d}}", t.Name))
 	}
 
-	cfg := rewriteConfig(t)
-	cfg.MoveBranches = textfmt.SplitList(p.MoveBranches)
-	rep, err := ttl.Run(ctx, cfg, t.Table, ttlOptions(t))
+	rep, err := ttl.Run(ctx, ttlConfig(t), t.Table, ttlOptions(t))
+	if dropped := rep.TTL; dropped.IsBacklog && !t.DryRun {
+		t.Runner.Alert().Str("table", t.Name).Int64("rows", dropped.Rows).Str("before", textfmt.Time(dropped.DroppedBefore)).
+			Str("undo", dropped.UndoCommand).Msg("ttl has dropped a backlog; check that the policy is right")
+	}
 	return explained(t, rep, err)
+}
+
+// FindOverdue implements runner.OverdueFinder.
+func (ttlOp) FindOverdue(ctx context.Context, t runner.Target) ([]result.Overdue, error) {
+	if !t.Policy.TTL.Enabled {
+		return nil, nil
+	}
+	return ttl.FindOverdue(ctx, ttlConfig(t), t.Table, ttlOptions(t))
+}
+
+func ttlConfig(t runner.Target) commit.Config {
+	cfg := rewriteConfig(t)
+	cfg.MayMoveBranch = t.Policy.TTL.MayMove
+	return cfg
 }
 
 // ttlOptions returns the options that the ttl policy of t gives the step.
 func ttlOptions(t runner.Target) ttl.Options {
 	p := t.Policy.TTL
 	return runner.Hooked(t.Runner, ttl.Options{
-		Column:        p.Column,
+		Columns:       p.Column.Names(),
 		OlderThan:     time.Duration(p.OlderThan),
 		Now:           func() time.Time { return earliestClock(t.Runner) },
+		HasRun:        func(ctx context.Context) bool { return !t.LastRun(ctx, result.StepTTL).IsZero() },
 		KeepsLastRows: t.IsScheduled(),
+		AllowsEmpty:   p.AllowEmpty,
 		Memory:        t.Memory,
 		DryRun:        t.DryRun,
 		Progress:      func(done, total int) { t.Task.SetFiles("dropping", done, total) },

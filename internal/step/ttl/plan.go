@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -30,21 +29,29 @@ type oldFile struct {
 type tally struct {
 	files       int
 	rows, bytes int64
+	records     int64 // including deleted rows
 	partitions  map[uint64]bool
+	boundary    time.Time // the end of the newest partition
 }
 
 func (t *tally) add(f oldFile) {
 	if t.partitions == nil {
 		t.partitions = map[uint64]bool{}
 	}
+	if t.files == 0 || f.end.After(t.boundary) {
+		t.boundary = f.end
+	}
 	t.files++
 	t.rows += f.rows
+	t.records += f.file.Count()
 	t.bytes += f.file.FileSizeBytes()
 	t.partitions[f.partition] = true
 }
 
-func (t *tally) result() result.Dropped {
-	return result.Dropped{Partitions: len(t.partitions), Files: t.files, Rows: t.rows, Bytes: t.bytes}
+// report sets the fields of rep that describe the dropped partitions.
+func (t *tally) report(rep *result.TTL) {
+	rep.Dropped = result.Dropped{Partitions: len(t.partitions), Files: t.files, Rows: t.rows, Bytes: t.bytes}
+	rep.DroppedBefore = t.boundary
 }
 
 // roundLimit bounds what one commit removes.
@@ -57,60 +64,105 @@ type roundLimit struct {
 type plan struct {
 	snapshotID int64
 	rule       rule
+	limit      roundLimit
+	meta       table.Metadata
+	reader     manifest.Reader
+	manifests  []iceberg.ManifestFile // of the snapshot
 
 	old     tally
 	next    []oldFile          // the oldest files, as many as one commit removes
 	vectors []iceberg.DataFile // the deletion vectors of next
 
-	// These count files that stay: those of a spec without a time field, of a spec for which no manifest can be written,
-	// and those whose bounds contradict their old partition.
-	unpartitioned, unwritable, contradicted int
+	// overdue counts the old files that are overdue, and late those of them that a recent commit has added.
+	overdue, late overdueFiles
+	// contradicted counts the files whose bounds contradict their old partition. They stay.
+	contradicted        int
+	overdueContradicted overdueFiles
 
-	reader manifest.Reader
 	// deleted counts the deleted rows of each data file, as far as the entries of its delete files show them.
-	deleted map[manifest.PathHash]int64
-	// hasNewRows is true once mayHaveNewRow holds for a file that stays. unread has the data manifests that were not read.
-	hasNewRows atomic.Bool
-	unread     []iceberg.ManifestFile
+	deleted   map[manifest.PathHash]int64
+	spellings spellings
+	oldest    period // the oldest partition that has not ended
+	// hasCurrentRows is true once a file that stays is known to have a row that may be neither old nor in the future.
+	hasCurrentRows bool
+	unread         []iceberg.ManifestFile // data manifests
 }
 
 // newPlan plans the current snapshot of tbl, which has the given manifests. It reads only the manifests that may list
 // an old partition, and the delete manifests if there are any such.
-func (s *step) newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule) (*plan, error) {
+func newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule, limit roundLimit) (*plan, error) {
 	reader.Bounds = true
-	p := &plan{snapshotID: tbl.CurrentSnapshot().SnapshotID, rule: r, reader: reader, deleted: map[manifest.PathHash]int64{}}
+	p := &plan{
+		snapshotID: tbl.CurrentSnapshot().SnapshotID, rule: r, limit: limit, meta: tbl.Metadata(), reader: reader, manifests: manifests,
+		deleted: map[manifest.PathHash]int64{},
+	}
 
-	var candidates, deletes []iceberg.ManifestFile
-	specs := manifest.NewSpecs(tbl.Metadata())
-	for _, m := range manifests {
-		switch spec := m.PartitionSpecID(); {
-		case manifest.HasNoLiveEntries(m):
-			continue
-		case manifest.HasDeletes(m):
-			deletes = append(deletes, m)
-			continue
-		case r.fields[spec] == nil:
-			p.unpartitioned += max(0, manifest.CountEntries(m))
-		case specs.UnwritableReason(int(spec)) != "":
-			p.unwritable += max(0, manifest.CountEntries(m))
-		case r.mayHaveEnded(spec, reader.LowestPartition(m)):
+	var candidates, recent []iceberg.ManifestFile
+	kinds := p.classify(manifests)
+	for _, m := range kinds.dated {
+		oldest := r.oldestOf(m.PartitionSpecID(), reader.LowestPartition(m))
+		if !oldest.isKnown || r.hasEnded(oldest) {
 			candidates = append(candidates, m)
 			continue
 		}
-		p.unread = append(p.unread, m)
+		recent = append(recent, m)
+		p.notePartition(oldest, nil)
 	}
+	p.unread = slices.Concat(recent, kinds.undated, kinds.unwritable)
 	if len(candidates) == 0 {
-		return p, nil
+		return p, p.spellings.err
 	}
 
-	hasVectors, err := p.countDeletes(ctx, deletes)
-	if err == nil {
-		err = p.findOldFiles(ctx, candidates, specs, s.limit)
+	hasVectors, err := p.countDeletes(ctx, kinds.deletes)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && hasVectors && len(p.next) > 0 {
-		err = p.findVectors(ctx, deletes)
+	if err := p.findOldFiles(ctx, candidates); err != nil {
+		return nil, err
 	}
-	return p, err
+
+	// A single value can show that a column spells something other than a time, so a drop needs all of them.
+	if _, isSpelled := r.calendar.(spelled); isSpelled && p.old.files > 0 {
+		p.unread = p.unread[len(recent):]
+		if err := p.findOldFiles(ctx, recent); err != nil {
+			return nil, err
+		}
+	}
+
+	p.chooseNext()
+	if hasVectors && len(p.next) > 0 {
+		return p, p.findVectors(ctx, kinds.deletes)
+	}
+	return p, nil
+}
+
+// manifestKinds divides the manifests that have live entries.
+type manifestKinds struct {
+	deletes []iceberg.ManifestFile
+	dated   []iceberg.ManifestFile // their files can be dropped
+	// undated have a spec without a time field, and unwritable a spec for which no manifest can be written.
+	undated, unwritable []iceberg.ManifestFile
+}
+
+func (p *plan) classify(manifests []iceberg.ManifestFile) (kinds manifestKinds) {
+	if len(manifests) == 0 {
+		return kinds
+	}
+	specs := manifest.NewSpecs(p.meta)
+	for _, m := range manifests {
+		switch {
+		case manifest.HasNoLiveEntries(m):
+		case manifest.HasDeletes(m):
+			kinds.deletes = append(kinds.deletes, m)
+		case p.rule.fields[m.PartitionSpecID()] == nil:
+			kinds.undated = append(kinds.undated, m)
+		case specs.UnwritableReason(int(m.PartitionSpecID())) != "":
+			kinds.unwritable = append(kinds.unwritable, m)
+		default:
+			kinds.dated = append(kinds.dated, m)
+		}
+	}
+	return kinds
 }
 
 // countDeletes fills in p.deleted, and reports whether the manifests list a deletion vector.
@@ -132,43 +184,85 @@ func (p *plan) liveRows(df iceberg.DataFile) int64 {
 	return max(0, df.Count()-p.deleted[manifest.HashPath(df.FilePath())])
 }
 
-// findOldFiles fills in p.old and p.next. It never holds more than twice the files of a round.
-func (p *plan) findOldFiles(ctx context.Context, manifests []iceberg.ManifestFile, specs manifest.Specs, limit roundLimit) error {
-	keys := partition.KeysByManifest(specs, manifests)
+// notePartition takes the results of rule.periodOf for a live partition.
+func (p *plan) notePartition(partition period, err error) {
+	p.spellings.add(partition, err)
+	if partition.isKnown && !p.rule.hasEnded(partition) && !p.oldest.endsBy(partition.end) {
+		p.oldest = partition
+	}
+}
+
+// findOldFiles adds the old files of manifests to p.old, and the oldest of them to p.next. It never holds more than twice
+// the files of a round.
+func (p *plan) findOldFiles(ctx context.Context, manifests []iceberg.ManifestFile) error {
+	var held int64
+	return p.scan(ctx, manifests, func(iceberg.ManifestEntry) bool { return true }, func(f oldFile) {
+		p.next = append(p.next, f)
+		held += f.memory
+		if len(p.next)/2 > p.limit.files || held/2 > p.limit.memory {
+			p.next, held = oldest(p.next, p.limit)
+		}
+	})
+}
+
+// scan adds the entries of manifests for which isWanted holds to the plan's counts, and passes the old files to found, one
+// at a time. It fails if the partition values seen so far are not periods of one form.
+func (p *plan) scan(ctx context.Context, manifests []iceberg.ManifestFile, isWanted func(iceberg.ManifestEntry) bool, found func(oldFile)) error {
+	keys := partition.KeysByManifest(manifest.NewSpecs(p.meta), manifests)
+	recent := snapshotsSince(p.meta, p.rule.now.Add(-maxDelay))
 
 	var mu sync.Mutex
-	var held int64
 	err := p.reader.All(ctx, manifests, func(i int, e iceberg.ManifestEntry) {
-		df := e.DataFile()
-		values := df.Partition()
-		end, hasEnded := p.rule.hasEnded(df.SpecID(), values)
-		isContradicted := hasEnded && p.rule.isContradicted(df)
-		if (!hasEnded || isContradicted) && p.mayHaveNewRow(df) {
-			p.hasNewRows.Store(true)
-		}
 		// Without its anchor, Iceberg Java can drop equality deletes that other partitions still need.
-		if !hasEnded || manifest.IsAnchor(df) {
+		df := e.DataFile()
+		if !isWanted(e) || manifest.IsAnchor(df) {
 			return
 		}
-		f := oldFile{
-			file: manifest.WithoutStatistics(df, values), end: end, rows: p.liveRows(df), memory: manifest.EntryBytes(e),
-			partition: keys[i].Hash(df),
-		}
+		values := df.Partition()
+		when, err := p.rule.periodOf(df.SpecID(), values)
+		hasEnded := p.rule.hasEnded(when)
+		isContradicted := hasEnded && p.rule.isContradicted(df)
 
 		mu.Lock()
 		defer mu.Unlock()
-		if isContradicted {
-			p.contradicted++
-			return
+		p.notePartition(when, err)
+		if !hasEnded || isContradicted {
+			p.hasCurrentRows = p.hasCurrentRows || p.mayHaveCurrentRow(df, when)
 		}
-		p.old.add(f)
-		p.next = append(p.next, f)
-		held += f.memory
-		if len(p.next)/2 > limit.files || held/2 > limit.memory {
-			p.next, held = oldest(p.next, limit)
+		switch {
+		case isContradicted:
+			p.contradicted++
+			p.overdueContradicted.add(p.rule, when)
+		case hasEnded:
+			f := oldFile{file: manifest.WithoutStatistics(df, values), end: when.end, rows: p.liveRows(df), memory: manifest.EntryBytes(e), partition: keys[i].Hash(df)}
+			p.old.add(f)
+			p.overdue.add(p.rule, when)
+			if recent[e.SnapshotID()] {
+				p.late.add(p.rule, when)
+			}
+			found(f)
 		}
 	})
-	p.next, _ = oldest(p.next, limit)
+	if err != nil {
+		return err
+	}
+	return p.spellings.err
+}
+
+// snapshotsSince returns the IDs of the snapshots that were committed after t.
+func snapshotsSince(meta table.Metadata, t time.Time) map[int64]bool {
+	ids := map[int64]bool{}
+	for _, s := range meta.Snapshots() {
+		if s.TimestampMs > t.UnixMilli() {
+			ids[s.SnapshotID] = true
+		}
+	}
+	return ids
+}
+
+// chooseNext reduces p.next to the files of one round.
+func (p *plan) chooseNext() {
+	p.next, _ = oldest(p.next, p.limit)
 
 	// Readers should see a partition whole or not at all, unless it is too large for a round.
 	if len(p.next) < p.old.files {
@@ -177,7 +271,6 @@ func (p *plan) findOldFiles(ctx context.Context, manifests []iceberg.ManifestFil
 			p.next = p.next[:n]
 		}
 	}
-	return err
 }
 
 // oldest sorts files by the end of their partition, and returns the first of them that fit the limit, but at least one.
@@ -209,16 +302,17 @@ func (p *plan) findVectors(ctx context.Context, manifests []iceberg.ManifestFile
 	})
 }
 
-// mayHaveNewRow reports whether a file that stays may have a live row with a time that is not old.
-func (p *plan) mayHaveNewRow(df iceberg.DataFile) bool {
-	return p.liveRows(df) > 0 && p.rule.mayHaveNewTime(df)
+// mayHaveCurrentRow reports whether a file that stays may have a live row whose time is neither old nor in the future. when
+// is the period of its partition.
+func (p *plan) mayHaveCurrentRow(df iceberg.DataFile, when period) bool {
+	return p.liveRows(df) > 0 && p.rule.mayHaveCurrentTime(df, when)
 }
 
-// removesLastRows reports whether the table has no row that is new enough once all old files are removed. Rows without a
-// time and old rows that stay do not count, because they would hide a wrong policy. It reads further manifests until it
-// finds a new row.
+// removesLastRows reports whether the table has no current row once all old files are removed. Rows without a time, rows
+// in the future and old rows that stay do not count, because they would hide a wrong policy. It reads further manifests
+// until it finds a current row.
 func (p *plan) removesLastRows(ctx context.Context) (bool, error) {
-	if p.old.rows == 0 || p.hasNewRows.Load() {
+	if p.old.rows == 0 || p.hasCurrentRows {
 		return false, nil
 	}
 	for _, m := range p.unread {
@@ -226,13 +320,27 @@ func (p *plan) removesLastRows(ctx context.Context) (bool, error) {
 			if err != nil {
 				return false, err
 			}
-			if p.mayHaveNewRow(e.DataFile()) {
-				p.hasNewRows.Store(true) // The step asks again under the claim.
+			df := e.DataFile()
+			when, _ := p.rule.periodOf(df.SpecID(), df.Partition()) // An invalid value is not current.
+			if p.mayHaveCurrentRow(df, when) {
+				p.hasCurrentRows = true // The step asks again under the claim.
 				return false, nil
 			}
 		}
 	}
 	return true, nil
+}
+
+// isBacklog reports whether the old files have over a quarter of the table's rows, and include overdue rows. A new or
+// shortened policy has that effect, and so has a mistaken one.
+func (p *plan) isBacklog() bool {
+	var records int64
+	for _, m := range p.manifests {
+		if !manifest.HasDeletes(m) {
+			records += max(0, m.AddedRows()) + max(0, m.ExistingRows())
+		}
+	}
+	return p.overdue.files > 0 && 4*p.old.records > records
 }
 
 // changes returns the changes of the next commit.

@@ -1,6 +1,8 @@
 package ttl
 
 import (
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -8,103 +10,61 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/parquet/rowsort"
-	"compactor/internal/scalar"
 )
-
-// zoneMargin is how far the westernmost time zone is behind UTC. A date or a timestamp without a zone may be local
-// time, so it counts as old only once it is old in every zone.
-const zoneMargin = 12 * time.Hour
-
-// period is the unit in which a partition field or a column counts time since 1970.
-type period int
 
 const (
-	nanos period = iota
-	micros
-	hours
-	days
-	months
-	years
+	// zoneMargin is how far the westernmost time zone is behind UTC. A time without a zone may be local time, so it counts
+	// as old only once it is old in every zone.
+	zoneMargin = 12 * time.Hour
+	// maxLead is how far a row's time may be ahead, because of its zone or its writer's clock. A later row is in the future.
+	maxLead = 24 * time.Hour
+	// maxDelay is how long rows may stay after their partition has become due. They are then overdue.
+	maxDelay = 7 * 24 * time.Hour
 )
-
-// of returns the number of the period that contains t.
-func (p period) of(t time.Time) int64 {
-	switch t = t.UTC(); p {
-	case nanos:
-		return t.UnixNano()
-	case micros:
-		return t.UnixMicro()
-	case hours:
-		return t.Truncate(time.Hour).Unix() / 3600
-	case days:
-		return t.Truncate(24*time.Hour).Unix() / 86400
-	case months:
-		return years.of(t)*12 + int64(t.Month()) - 1
-	default:
-		return int64(t.Year()) - 1970
-	}
-}
-
-// start returns the first instant of the period with the number n.
-func (p period) start(n int64) time.Time {
-	switch p {
-	case nanos:
-		return time.Unix(0, n)
-	case micros:
-		return time.UnixMicro(n)
-	case hours:
-		return time.Unix(n*3600, 0)
-	case days:
-		return time.Unix(n*86400, 0)
-	case months:
-		return time.Date(1970, time.Month(n+1), 1, 0, 0, 0, 0, time.UTC)
-	default:
-		return time.Date(1970+int(n), 1, 1, 0, 0, 0, 0, time.UTC)
-	}
-}
-
-// timeField is a partition field that is derived from the policy's column.
-type timeField struct {
-	id     int
-	period period
-}
 
 // rule decides which data files of a table have only rows from before a cutoff.
 type rule struct {
-	column iceberg.NestedField
-	unit   period // of the column's values
-	cutoff time.Time
-	// fields has the time fields of each partition spec, by spec ID. A spec without any is absent.
+	columns     []iceberg.NestedField
+	calendar    calendar
+	now, cutoff time.Time
+	// fields has the time fields of each partition spec, by spec ID. They are nil for a spec without any.
 	fields map[int32][]timeField
 }
 
-// newRule returns the rule for the rows of the named column that are from before limit. The error wraps ErrUsage if the
-// column has another type than a date or a timestamp, or if no partition spec divides it by time.
-func newRule(meta table.Metadata, column string, limit time.Time) (r rule, err error) {
-	if r.column, err = rowsort.FindColumn(meta.CurrentSchema(), column); err != nil {
-		return r, outcome.Usagef("ttl.column: %w; %s", err, columnAdvice(meta))
+// newRule returns the rule of the policy in o, as of now. The error wraps ErrUsage if its columns cannot hold a time, or
+// if no partition spec divides the table by that time.
+func newRule(meta table.Metadata, o Options, now time.Time) (rule, error) {
+	r := rule{now: now, cutoff: now.Add(-o.OlderThan).UTC().Truncate(time.Second), fields: map[int32][]timeField{}}
+	for _, name := range o.Columns {
+		column, err := rowsort.FindColumn(meta.CurrentSchema(), name)
+		if err != nil {
+			return r, outcome.Usagef("ttl.column: %w; %s", err, columnAdvice(meta))
+		}
+		r.columns = append(r.columns, column)
 	}
 
-	unit, hasZone, isTime := unitOf(r.column.Type)
-	if !isTime {
-		return r, outcome.Usagef("ttl.column: %s has type %s, not a date or a timestamp; %s", column, r.column.Type, columnAdvice(meta))
+	times, isTime := newTimestamps(r.columns[0])
+	unsuitable := slices.IndexFunc(r.columns, func(c iceberg.NestedField) bool { return !canSpell(c.Type) })
+	switch {
+	case isTime && len(r.columns) == 1:
+		r.calendar = times
+	case unsuitable < 0:
+		r.calendar = spelled{columns: r.columns, name: o.columnName()}
+	default:
+		return r, outcome.Usagef("ttl.column: %s has type %s, which is unsuitable; %s", o.Columns[unsuitable], r.columns[unsuitable].Type, columnAdvice(meta))
 	}
-	r.unit = unit
-	r.cutoff = limit.UTC().Truncate(time.Second)
-	if !hasZone {
+	if !times.hasZone {
 		r.cutoff = r.cutoff.Add(-zoneMargin)
 	}
 
-	r.fields = map[int32][]timeField{}
+	isPartitioned := false
 	for _, spec := range meta.PartitionSpecs() {
-		for _, f := range spec.Fields() {
-			if p, isTime := r.periodOf(f.Transform); isTime && f.SourceID() == r.column.ID {
-				r.fields[int32(spec.ID())] = append(r.fields[int32(spec.ID())], timeField{f.FieldID, p})
-			}
-		}
+		fields := r.calendar.timeFields(spec)
+		r.fields[int32(spec.ID())] = fields
+		isPartitioned = isPartitioned || fields != nil
 	}
-	if len(r.fields) == 0 {
-		return r, outcome.Usagef("ttl.column: the table is not partitioned by the hour, day, month, year or identity of %s; %s", column, columnAdvice(meta))
+	if !isPartitioned {
+		return r, outcome.Usagef("ttl.column: the table is not partitioned by the time in %s; %s", o.columnName(), columnAdvice(meta))
 	}
 	return r, nil
 }
@@ -112,97 +72,83 @@ func newRule(meta table.Metadata, column string, limit time.Time) (r rule, err e
 // columnAdvice names a column that the policy could use, or the alternative if there is none.
 func columnAdvice(meta table.Metadata) string {
 	schema, spec := meta.CurrentSchema(), meta.PartitionSpec()
+	var candidates []string
 	for _, f := range spec.Fields() {
-		typ, _ := schema.FindTypeByID(f.SourceID())
-		_, _, isTimeColumn := unitOf(typ)
-		if _, isTimeField := (rule{}).periodOf(f.Transform); isTimeColumn && isTimeField {
-			name, _ := schema.FindColumnName(f.SourceID())
-			return "the table is partitioned by the time in " + name
+		column, _ := schema.FindFieldByID(f.SourceID())
+		name, _ := schema.FindColumnName(f.SourceID())
+		if times, isTime := newTimestamps(column); isTime && times.timeFields(spec) != nil {
+			return "it is partitioned by the time in " + name + ", so set column: " + name
+		}
+		if _, isIdentity := f.Transform.(iceberg.IdentityTransform); isIdentity && canSpell(column.Type) {
+			candidates = append(candidates, name)
 		}
 	}
-	return "ttl removes only whole partitions, so delete old rows with a query engine"
-}
 
-// unitOf returns the unit of a column's values, and whether they are instants. isTime is false for other types.
-func unitOf(typ iceberg.Type) (unit period, hasZone, isTime bool) {
-	switch typ.(type) {
-	case iceberg.DateType:
-		return days, false, true
-	case iceberg.TimestampType:
-		return micros, false, true
-	case iceberg.TimestampNsType:
-		return nanos, false, true
-	case iceberg.TimestampTzType:
-		return micros, true, true
-	case iceberg.TimestampTzNsType:
-		return nanos, true, true
+	const alternative = "it is not partitioned by time, and ttl removes only whole partitions, so delete old rows with a query engine"
+	switch len(candidates) {
+	case 0:
+		return "as it is, " + alternative
+	case 1:
+		return "if its partition column " + candidates[0] + " spells a date, set column: " + candidates[0] + "; otherwise " + alternative
 	default:
-		return 0, false, false
+		return "if one of its partition columns (" + strings.Join(candidates, ", ") + ") spells a date, name that column, " +
+			"or name the parts as in column: {year: Y, month: M, day: D}; otherwise " + alternative
 	}
 }
 
-// periodOf returns the unit of a transform's result. isTime is false for other transforms, such as bucket and void.
-func (r rule) periodOf(transform iceberg.Transform) (_ period, isTime bool) {
-	switch transform.(type) {
-	case iceberg.IdentityTransform:
-		return r.unit, true
-	case iceberg.HourTransform:
-		return hours, true
-	case iceberg.DayTransform:
-		return days, true
-	case iceberg.MonthTransform:
-		return months, true
-	case iceberg.YearTransform:
-		return years, true
-	default:
-		return 0, false
-	}
+// isSameAs reports whether two rules of one step decide alike.
+func (r rule) isSameAs(other rule) bool {
+	isSameColumn := func(a, b iceberg.NestedField) bool { return a.Equals(b) }
+	return slices.EqualFunc(r.columns, other.columns, isSameColumn) && len(r.fields) == len(other.fields)
 }
 
-// hasEnded reports whether a partition of a spec ends no later than the cutoff, and if so, returns that end. values has
-// the partition's values by field ID. A null has no end.
-func (r rule) hasEnded(spec int32, values map[int]any) (end time.Time, hasEnded bool) {
-	for _, f := range r.fields[spec] {
-		if n, isTime := scalar.Normalize(values[f.id]).(int64); isTime && n < f.period.of(r.cutoff) {
-			return f.period.start(n + 1), true
-		}
-	}
-	return end, false
+// datesCurrentSpec reports whether the table's current partition spec has a time field.
+func (r rule) datesCurrentSpec(meta table.Metadata) bool {
+	return r.fields[int32(meta.DefaultPartitionSpec())] != nil
 }
 
-// mayHaveEnded reports whether a manifest of a spec can list a partition that has ended. lowest has the lower bounds of its
-// partition fields, by field ID. Some writers omit them.
-func (r rule) mayHaveEnded(spec int32, lowest map[int]any) bool {
-	for _, f := range r.fields[spec] {
-		if lowest[f.id] == nil {
-			return true
-		}
+// periodOf returns the period of a partition of a spec. values has the partition's values by field ID.
+func (r rule) periodOf(spec int32, values map[int]any) (period, error) {
+	if r.fields[spec] == nil {
+		return period{}, nil
 	}
-	_, hasEnded := r.hasEnded(spec, lowest)
-	return hasEnded
+	return r.calendar.ofPartition(r.fields[spec], values)
 }
 
-// mayHaveNewTime reports whether a file that stays may have a time that is not old. It is false in the null partition, and for
-// a file of a spec without a time field whose bound is old.
-func (r rule) mayHaveNewTime(df iceberg.DataFile) bool {
-	if fields := r.fields[df.SpecID()]; fields != nil {
-		return df.Partition()[fields[0].id] != nil
+func (r rule) hasEnded(p period) bool { return p.endsBy(r.cutoff) }
+
+func (r rule) isOverdue(p period) bool { return p.endsBy(r.cutoff.Add(-maxDelay)) }
+
+// isCurrent reports whether p is neither old nor in the future.
+func (r rule) isCurrent(p period) bool {
+	return p.isKnown && !r.hasEnded(p) && p.start.Before(r.now.Add(maxLead))
+}
+
+// oldestOf returns the oldest period that a manifest of a spec can list. lowest has the lower bounds of its partition
+// fields, by field ID. The period is unknown if a writer has omitted a bound, and for separate columns, whose bounds need
+// not belong to one partition.
+func (r rule) oldestOf(spec int32, lowest map[int]any) period {
+	lacksBound := slices.ContainsFunc(r.fields[spec], func(f timeField) bool { return lowest[f.id] == nil })
+	if lacksBound || len(r.columns) > 1 {
+		return period{}
 	}
-	_, bound := scalar.BoundsOf(df, r.column.ID)
-	return bound == nil || r.isContradicted(df)
+	oldest, _ := r.periodOf(spec, lowest) // The manifest's entries show the error.
+	return oldest
+}
+
+// mayHaveCurrentTime reports whether a file that stays may have a time that is neither old nor in the future. p is the
+// period of its partition.
+func (r rule) mayHaveCurrentTime(df iceberg.DataFile, p period) bool {
+	if r.fields[df.SpecID()] != nil && !r.hasEnded(p) {
+		return r.isCurrent(p)
+	}
+	_, upper := r.calendar.ofBounds(df)
+	return !upper.isKnown || r.isCurrent(upper)
 }
 
 // isContradicted reports whether the upper bound of a file admits a row that is not older than the cutoff. A faulty writer,
 // or an import with the wrong partition value, puts such a file into an old partition.
 func (r rule) isContradicted(df iceberg.DataFile) bool {
-	_, bound := scalar.BoundsOf(df, r.column.ID)
-	if bound == nil {
-		return false
-	}
-	unit := r.unit
-	if len(bound) == 4 { // The column was promoted from a date.
-		unit = days
-	}
-	upper, isValid := scalar.DecodeBound(r.column.Type, bound).(int64)
-	return !isValid || upper >= unit.of(r.cutoff)
+	_, upper := r.calendar.ofBounds(df)
+	return upper.isKnown && !r.hasEnded(upper)
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/iceberg-go"
@@ -19,19 +20,24 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/outcome"
 	"compactor/internal/result"
-	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
 
 // Options configures Run.
 type Options struct {
-	Column    string        // the date or timestamp column by which the table is partitioned
+	// Columns names the column that has the time of a row, or else the columns of its year, its month, and optionally its
+	// day and its hour.
+	Columns   []string
 	OlderThan time.Duration // the age from which rows are removed
 	// Now returns the current time. It is called once, after the first request to the object store.
 	Now func() time.Time
+	// HasRun reports whether a scheduled run is known to have applied the policy to the table.
+	HasRun func(context.Context) bool
 
-	// KeepsLastRows makes the step fail instead of leaving the table without any row that is new enough.
+	// KeepsLastRows makes the step fail instead of leaving the table without any current row.
 	KeepsLastRows bool
+	// AllowsEmpty means that the table has no current row at times. It overrides KeepsLastRows.
+	AllowsEmpty bool
 	// Memory is the memory budget in bytes, a quarter of which holds the entries that one commit removes. 0 means 1 GiB.
 	Memory int64
 	// RoundFiles is the most data files that one commit removes. With 0, it depends on commit.Config.MaxHold.
@@ -42,6 +48,8 @@ type Options struct {
 	Progress func(done, total int)
 }
 
+func (o Options) columnName() string { return strings.Join(o.Columns, "/") }
+
 const (
 	// assumedFilesPerSecond is how fast a commit is assumed to remove files. A slower commit yields the claim.
 	assumedFilesPerSecond = 10_000
@@ -49,9 +57,14 @@ const (
 	minRoundFiles = 1_000
 )
 
-// Run removes the old partitions of main, oldest first. It acquires the claim only to commit. cfg.MoveBranches names the
-// branches that move along if they point at the head of main.
+// Run removes the old partitions of main, oldest first. It acquires the claim only to commit. cfg.MayMoveBranch selects
+// the branches that move along if they point at the head of main.
 func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (result.Step, error) {
+	s := newStep(cfg, tbl, o)
+	return s.committer.End(ctx, s.run(ctx, tbl))
+}
+
+func newStep(cfg commit.Config, tbl *table.Table, o Options) *step {
 	limit := roundLimit{files: math.MaxInt, memory: cmp.Or(o.Memory, 1<<30) / 4}
 	if cfg.MaxHold > 0 {
 		limit.files = max(minRoundFiles, int(assumedFilesPerSecond*cfg.MaxHold.Seconds()))
@@ -59,8 +72,8 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	limit.files = cmp.Or(o.RoundFiles, limit.files)
 
 	s := &step{committer: commit.Begin(cfg, result.StepTTL, tbl), opts: o, limit: limit}
-	s.committer.Result.TTL = &result.TTL{Column: o.Column}
-	return s.committer.End(ctx, s.run(ctx, tbl))
+	s.committer.Result.TTL = &result.TTL{Column: o.columnName()}
+	return s
 }
 
 // step is the commit.Work of Run, and the commit.Prepared of its current round.
@@ -84,24 +97,27 @@ func (s *step) run(ctx context.Context, tbl *table.Table) error {
 	if err := s.replan(ctx, tbl); err != nil {
 		return err
 	}
+	kept, err := s.findKept(ctx)
+	if err != nil {
+		return err
+	}
+	c.Result.Overdue = kept
 	if s.isDone {
 		return c.Conclude(outcome.NothingToDo, result.NoOldPartitions)
 	}
 
-	if err := c.CheckWritable(ctx, tbl); err != nil {
-		return err
+	branches, err := s.check(ctx, tbl)
+	if why, isObstacle := obstacleOf(err); isObstacle {
+		c.Result.Overdue = append(s.describeUndropped(ctx, why), kept...)
 	}
-	if err := c.CheckMetadata(ctx, tbl, "", nil); err != nil {
-		return err
-	}
-	branches, err := s.admit(ctx, tbl)
 	if err != nil {
 		return err
 	}
 	if s.opts.DryRun {
 		c.Result.AddMovedBranches(branches)
-		c.Result.TTL.Dropped = s.plan.old.result()
+		s.plan.old.report(c.Result.TTL)
 		c.Result.TTL.LastSnapshot = history.Head(tbl)
+		c.Result.TTL.IsBacklog = s.plan.isBacklog()
 		return c.Conclude(outcome.Planned, result.DropPlanned)
 	}
 
@@ -123,20 +139,27 @@ func (s *step) replan(ctx context.Context, tbl *table.Table) error {
 	if err != nil {
 		return err
 	}
+	if !s.opts.AllowsEmpty {
+		if err := p.spellings.checkHasPeriod(); err != nil {
+			return err
+		}
+	}
 	s.plan = p
 	s.isStale = false
 	s.isDone = p.old.files == 0
 
+	kinds := p.classify(p.manifests)
 	rep := s.committer.Result.TTL
 	rep.Cutoff = p.rule.cutoff
-	rep.Unpartitioned = p.unpartitioned
-	rep.Unwritable = p.unwritable
+	rep.OldestPartition = p.oldest.start
+	rep.Unpartitioned = manifest.CountEntries(kinds.undated...)
+	rep.Unwritable = manifest.CountEntries(kinds.unwritable...)
 	rep.Contradicted = p.contradicted
 	rep.FilesLeft = min(rep.FilesLeft, p.old.files) // Only a commit leaves a backlog. A rejected plan is a failure.
 	return nil
 }
 
-// planOf plans the current snapshot of tbl, unless s.plan is a plan of the same snapshot and column.
+// planOf plans the current snapshot of tbl. It keeps s.plan if that is still valid.
 func (s *step) planOf(ctx context.Context, tbl *table.Table) (*plan, error) {
 	head := tbl.CurrentSnapshot()
 	if head == nil {
@@ -151,17 +174,32 @@ func (s *step) planOf(ctx context.Context, tbl *table.Table) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p := s.plan; p != nil && p.snapshotID == head.SnapshotID && p.rule.column.Equals(r.column) {
-		return p, nil
+
+	if p := s.plan; p != nil && p.rule.isSameAs(r) {
+		hasFollowed, err := p.followAppends(ctx, tbl, manifests)
+		if hasFollowed {
+			return p, err
+		}
 	}
-	return s.newPlan(ctx, tbl, reader, manifests, r)
+	return newPlan(ctx, tbl, reader, manifests, r, s.limit)
 }
 
 func (s *step) ruleOf(tbl *table.Table) (rule, error) {
 	if s.now.IsZero() {
 		s.now = s.opts.Now()
 	}
-	return newRule(tbl.Metadata(), s.opts.Column, s.now.Add(-s.opts.OlderThan))
+	return newRule(tbl.Metadata(), s.opts, s.now)
+}
+
+// check is like admit, but also runs the checks that every step needs before its first round.
+func (s *step) check(ctx context.Context, tbl *table.Table) (branches []string, _ error) {
+	if err := s.committer.CheckWritable(ctx, tbl); err != nil {
+		return nil, err
+	}
+	if err := s.committer.CheckMetadata(ctx, tbl, "", nil); err != nil {
+		return nil, err
+	}
+	return s.admit(ctx, tbl)
 }
 
 // admit returns an error unless s.plan may be committed to tbl. It returns the other branches that the commit moves.
@@ -170,22 +208,15 @@ func (s *step) admit(ctx context.Context, tbl *table.Table) (branches []string, 
 	if err != nil {
 		return nil, err
 	}
-	s.committer.Result.TTL.RemovesLastRows = isLast && !s.opts.KeepsLastRows
-	if isLast && s.opts.KeepsLastRows {
-		return nil, fmt.Errorf("no row has %s after %s, and a run never removes a table's last rows; check ttl.column, ttl.older_than and the table's writer, "+
-			"or remove the %s with %s", s.opts.Column, s.plan.rule.cutoff.Format(time.RFC3339), textfmt.Count(s.plan.old.rows, "row"), s.committer.Command(result.StepTTL))
-	}
-
-	// A published branch that stays behind can never be published again, and a backup that moves loses the rows. Only
-	// the operator knows which kind a branch is.
-	mayMove := s.committer.Config().MoveBranches
-	for _, name := range manifest.Followers(tbl) {
-		if !slices.Contains(mayMove, name) {
-			return nil, fmt.Errorf("branch %s moves with main, and would lose the old rows too; if your jobs publish it, add it to ttl.move_branches; "+
-				"if it is a backup, replace it with a tag: %w", tablename.Escape(name), outcome.ErrSkipped)
+	if isLast && s.opts.KeepsLastRows && !s.opts.AllowsEmpty {
+		return nil, obstacle{
+			cause: fmt.Sprintf("no row has %s between %s and now, and a run never removes a table's last rows", s.opts.columnName(), textfmt.Time(s.plan.rule.cutoff)),
+			fix: fmt.Sprintf("check ttl.column, ttl.older_than and the table's writer; if the table gets rows that rarely, set ttl.allow_empty, or remove the %s with %s",
+				textfmt.Count(s.plan.old.rows, "row"), s.committer.Command(result.StepTTL)),
 		}
 	}
-	return slices.DeleteFunc(history.LevelBranches(tbl.Metadata()), func(name string) bool { return !slices.Contains(mayMove, name) }), nil
+	s.committer.Result.TTL.RemovesLastRows = isLast
+	return s.committer.BranchesToMove(tbl)
 }
 
 // Pending reports whether the latest plan has left old files.
@@ -209,7 +240,7 @@ func (s *step) Prepare(ctx context.Context, r *commit.Round) (_ commit.Prepared,
 	return s, nil
 }
 
-// Rebase plans again, because other writers may have added, replaced or removed old files.
+// Rebase updates the plan, because other writers may have added, replaced or removed old files.
 func (s *step) Rebase(ctx context.Context, tbl *table.Table) error {
 	if err := s.replan(ctx, tbl); err != nil || !s.isDone {
 		return err
@@ -233,7 +264,9 @@ func (s *step) Committed(snapshotID int64) {
 	}
 
 	rep := s.committer.Result.TTL
-	rep.Dropped = s.removed.result()
+	s.removed.report(rep)
+	rep.UndoCommand = s.committer.Command("ttl --undo")
+	rep.IsBacklog = rep.IsBacklog || s.plan.isBacklog()
 	rep.FilesLeft = s.plan.old.files - len(s.plan.next)
 	rep.LastSnapshot = cmp.Or(rep.LastSnapshot, new(s.plan.snapshotID))
 	s.committer.Result.DeletesRemoved += len(s.plan.vectors)
@@ -247,11 +280,24 @@ func (s *step) Unused(superseded []string) []string {
 }
 
 // Selector returns a function that reports whether Run would drop a data file of the table with the given metadata, by
-// the file's partition. It uses only Column, OlderThan and Now of o, and fails as Run does if the column is unsuitable.
+// the file's partition. It uses only Columns, OlderThan and Now of o, and fails as Run does if the columns are unsuitable.
 func Selector(meta table.Metadata, o Options) (func(iceberg.DataFile) bool, error) {
-	r, err := newRule(meta, o.Column, o.Now().Add(-o.OlderThan))
+	r, err := newRule(meta, o, o.Now())
 	return func(df iceberg.DataFile) bool {
-		_, hasEnded := r.hasEnded(df.SpecID(), df.Partition())
-		return hasEnded
+		p, _ := r.periodOf(df.SpecID(), df.Partition()) // Run drops no invalid period.
+		return r.hasEnded(p)
 	}, err
+}
+
+// CheckColumns returns an error that wraps ErrUsage unless Run can drop the rows that are written to tbl today. It reads
+// the manifests of old partitions, because only the values show whether a string or an integer is a time.
+func CheckColumns(ctx context.Context, tbl *table.Table, o Options) error {
+	s := newStep(commit.Config{}, tbl, o)
+	if err := s.replan(ctx, tbl); err != nil {
+		return err
+	}
+	if !s.plan.rule.datesCurrentSpec(tbl.Metadata()) {
+		return outcome.Usagef("ttl.column: the table is no longer partitioned by the time in %s, so new rows are never dropped", o.columnName())
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -140,7 +141,7 @@ func TestTTL_DropsWholeOldPartitions(t *testing.T) {
 
 func TestTTL_RejectsUnsuitableColumn(t *testing.T) {
 	f := newEvents(t, steptest.Options{}, "2", 0, 40)
-	for column, want := range map[string]string{"id": "has type long", "seen": "not partitioned by", "tz": "no column tz"} {
+	for column, want := range map[string]string{"id": "not partitioned by the time in id", "seen": "not partitioned by", "tz": "no column tz"} {
 		f.YAML = strings.Replace(fmt.Sprintf(policy, ""), "column: ts", "column: "+column, 1)
 		_, err := f.Apply(maintenance.TTLOptions{})
 		require.ErrorIs(t, err, outcome.ErrUsage)
@@ -323,6 +324,30 @@ func TestTTL_RunKeepsLastRows(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestTTL_FutureRowsAreNotTheLastRows(t *testing.T) {
+	const future = -70 * 365
+	f := newEvents(t, steptest.Options{}, "2", future, -3, 40, 50)
+	_, err := f.Run(maintenance.CompactOptions{})
+	require.ErrorContains(t, err, "never removes")
+	requireAges(t, f.Load(), future, -3, 40, 50)
+
+	tabletest.Append(t, f.Load(), rowsOf(0))
+	_, err = f.Run(maintenance.CompactOptions{})
+	require.NoError(t, err)
+	requireAges(t, f.Load(), future, -3, 0)
+}
+
+func TestTTL_AllowEmpty(t *testing.T) {
+	f := newEvents(t, steptest.Options{}, "2", 35)
+	_, err := f.Run(maintenance.CompactOptions{})
+	require.ErrorContains(t, err, "set ttl.allow_empty")
+
+	f.YAML = fmt.Sprintf(policy, ", allow_empty: true")
+	_, err = f.Run(maintenance.CompactOptions{})
+	require.NoError(t, err)
+	requireAges(t, f.Load())
+}
+
 func TestTTL_RunKeepsLastRowsAfterConflict(t *testing.T) {
 	f := newEvents(t, steptest.Options{}, "2", 40)
 	tabletest.Append(t, f.Load(), twoRowsEach(1))
@@ -348,7 +373,52 @@ func TestTTL_PlansAgainAfterConflict(t *testing.T) {
 	requireAges(t, f.Load(), 0, 1)
 	require.EqualValues(t, 4, rep.TTL.Rows)
 	require.Equal(t, f.Load().CurrentSnapshot().ParentSnapshotID, rep.TTL.LastSnapshot)
-	require.ElementsMatch(t, f.ReachableFiles(), f.Files(), "the first attempt has left files")
+	isHint := func(path string) bool { return strings.HasSuffix(path, "hint.json") }
+	require.ElementsMatch(t, f.ReachableFiles(), slices.DeleteFunc(f.Files(), isHint), "the first attempt has left files")
+}
+
+func TestTTL_AppendKeepsThePlan(t *testing.T) {
+	var mu sync.Mutex
+	opened := map[string]int{}
+	f := newEvents(t, steptest.Options{Wrap: storetest.New(func(c storetest.Call) storetest.Fault {
+		mu.Lock()
+		defer mu.Unlock()
+		opened[c.Path]++
+		return storetest.Fault{}
+	}).Wrap}, "2", 0, 40)
+	_, manifests, err := manifest.OpenSnapshot(t.Context(), f.Load(), f.Load().CurrentSnapshot())
+	require.NoError(t, err)
+
+	reads := func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		return opened[manifests[0].FilePath()]
+	}
+	var attempts, readsBeforeRetry int
+	f.Catalog.BeforeCommit = func() {
+		if attempts > 0 {
+			require.Equal(t, readsBeforeRetry, reads(), "the retry has read an old manifest")
+		}
+		attempts++
+		if attempts < 3 {
+			tabletest.Append(t, f.Load(), rowsOf(0))
+		}
+		readsBeforeRetry = reads()
+	}
+	require.Equal(t, 3, drop(f).Rounds[0].Attempts)
+	requireAges(t, f.Load(), 0, 0, 0)
+}
+
+func TestTTL_DropsLateRowsOfAConcurrentAppend(t *testing.T) {
+	f := newEvents(t, steptest.Options{}, "2", 0, 40)
+	f.Catalog.BeforeCommit = func() {
+		f.Catalog.BeforeCommit = nil
+		tabletest.Append(t, f.Load(), rowsOf(1, 40, 50))
+	}
+	rep := drop(f)
+	requireAges(t, f.Load(), 0, 1)
+	require.EqualValues(t, 3, rep.TTL.Rows)
+	require.Len(t, rep.Rounds, 1)
 }
 
 func TestTTL_RoundsGoOldestFirst(t *testing.T) {
@@ -408,7 +478,7 @@ func TestTTL_MovesOnlyListedBranches(t *testing.T) {
 	restore := f.Checkpoint()
 
 	// Without evidence of publishing, compaction moves no branch.
-	f.YAML = fmt.Sprintf(policy, ", move_branches: [staging, tag, absent]")
+	f.YAML = fmt.Sprintf(policy, ", move_branches: [stag*, tag, absent]")
 	require.Equal(t, []string{"staging"}, drop(f).MovedBranches)
 	requireBranch("staging", 0)
 	requireBranch("backup", 0, 40)

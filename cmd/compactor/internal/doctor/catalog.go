@@ -31,6 +31,7 @@ func (d *doctor) checkCatalog(ctx context.Context) {
 		return
 	}
 
+	d.catalog = cat
 	d.store = cat.Store()
 	server, _ := cat.Server()
 	message := cat.Type() + " catalog"
@@ -93,7 +94,7 @@ func (d *doctor) checkTable(ctx context.Context, cat *catalog.Catalog) {
 // checkTableEntries reports the entries that match no table. After a typo, the intended table silently
 // gets the default retention.
 func (d *doctor) checkTableEntries(ctx context.Context) {
-	if connected := d.store != nil; !connected || len(d.cfg.Tables) == 0 {
+	if d.catalog == nil || len(d.cfg.Tables) == 0 {
 		return
 	}
 	ctx, cancel := d.withTimeout(ctx)

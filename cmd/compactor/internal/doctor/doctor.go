@@ -54,8 +54,9 @@ type doctor struct {
 	cfg   *config.Config
 	rep   Report
 
-	store *backends.Store
-	table *table.Table
+	catalog *catalog.Catalog // nil until it is open
+	store   *backends.Store
+	table   *table.Table
 }
 
 const (
@@ -74,6 +75,7 @@ func Run(ctx context.Context, o Options, configure func(context.Context) (Setup,
 		d.checkClaim(ctx)
 		d.checkCatalog(ctx)
 		d.checkTableEntries(ctx)
+		d.checkTTLs(ctx)
 		d.checkStorage(ctx)
 	}
 
