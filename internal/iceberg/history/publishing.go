@@ -24,8 +24,8 @@ func SetMovedBranches(summary map[string]string, names []string) {
 	}
 }
 
-// movedBranches returns the names that SetMovedBranches has recorded.
-func movedBranches(s *table.Snapshot) (names []string) {
+// MovedBranches returns the names that SetMovedBranches has recorded.
+func MovedBranches(s *table.Snapshot) (names []string) {
 	_ = json.Unmarshal([]byte(Summary(s).Properties[keyMovedBranches]), &names) // An invalid record is no evidence.
 	return names
 }
@@ -48,7 +48,7 @@ func Followers(meta table.Metadata) []string {
 func RollbackFollowers(meta table.Metadata) []string {
 	var moved []string
 	for s := range Ancestry(meta, meta.CurrentSnapshot()) {
-		moved = append(moved, movedBranches(s)...)
+		moved = append(moved, MovedBranches(s)...)
 	}
 	return slices.DeleteFunc(LevelBranches(meta), func(name string) bool { return !slices.Contains(moved, name) })
 }
@@ -79,7 +79,7 @@ func LevelBranches(meta table.Metadata) (names []string) {
 // IsPublished reports whether there is evidence that a job publishes the named branch, which must contain the head of
 // main: ExpectsPublishing holds, or compactor has moved the branch to that head.
 func IsPublished(meta table.Metadata, branch string) bool {
-	return ExpectsPublishing(meta) || slices.Contains(movedBranches(meta.CurrentSnapshot()), branch)
+	return ExpectsPublishing(meta) || slices.Contains(MovedBranches(meta.CurrentSnapshot()), branch)
 }
 
 // ExpectsPublishing reports whether the table enables write-audit-publish, or the head of main got there by a fast-forward.

@@ -113,6 +113,7 @@ const (
 	stepCompact = "compact"
 	stepRepair  = "repair"
 	stepTTL     = "ttl"
+	stepUndo    = "undo"
 )
 
 // DropsPartitions reports whether s is a snapshot in which compactor has removed old partitions with all of their rows.
@@ -183,8 +184,11 @@ func HasDiscardedCompaction(meta table.Metadata) bool {
 	return false
 }
 
-// MayDeleteRows reports whether a snapshot's operation allows it to delete rows.
-func MayDeleteRows(s *table.Snapshot) bool { return !hasOperation(s, table.OpAppend, table.OpReplace) }
+// MayDeleteRows reports whether a snapshot's operation allows it to delete rows. The undo of a drop is an overwrite that only
+// adds rows.
+func MayDeleteRows(s *table.Snapshot) bool {
+	return !hasOperation(s, table.OpAppend, table.OpReplace) && !UndoesDrop(s)
+}
 
 // MayReplaceRows reports whether a snapshot may remove rows of its parent, with their files or by position. It excludes
 // the upserts of streaming writers, which add equality deletes to every commit.

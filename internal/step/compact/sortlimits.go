@@ -116,7 +116,7 @@ func hasFrequentDeletes(snapshots []table.Snapshot, now time.Time) bool {
 		if s.Summary == nil || now.Sub(time.UnixMilli(s.TimestampMs)) > frequentDeleteWindow {
 			continue
 		}
-		deletesRows := s.Summary.Operation == table.OpDelete || s.Summary.Operation == table.OpOverwrite
+		deletesRows := history.MayDeleteRows(&s)
 		if deletesRows && !history.PreservesRows(s.Summary) && !history.DropsPartitions(&s) && s.Summary.Properties.GetInt("added-equality-deletes", 0) == 0 {
 			commits++
 		}
