@@ -77,6 +77,8 @@ func reasonOf(s result.Step, err error) string {
 		return orphansReason(s, err)
 	case s.Restore != nil:
 		return restoreReason(s)
+	case s.UndoTTL != nil:
+		return undoTTLReason(s)
 	case s.Repair != nil:
 		return repairReason(s.Repair)
 	}

@@ -21,6 +21,7 @@ func TestExplain_EveryCodeHasASentence(t *testing.T) {
 		{Expire: &result.Expire{}},
 		{Orphans: &result.Orphans{}},
 		{Restore: &result.Restore{}},
+		{UndoTTL: &result.UndoTTL{}},
 	}
 
 	for code := result.Interrupted + 1; code < result.NumCodes; code++ {

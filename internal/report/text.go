@@ -185,6 +185,7 @@ func formatTable(t result.Table, opts TextOptions, isOnlyTable bool) string {
 		writeDropped(detail, s)
 		writeRepair(detail, s, opts.Verbose)
 		writeRestore(detail, s.Restore, opts.Verbose)
+		writeUndoTTL(detail, s)
 		writeProblems(detail, s)
 	}
 	if t.Error != "" {

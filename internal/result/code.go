@@ -11,6 +11,7 @@ const (
 	StepOrphans    = "orphans"
 	StepRepair     = "repair"
 	StepRestore    = "restore"
+	StepUndo       = "undo" // gets back the rows that ttl has dropped
 )
 
 // ScheduledSteps returns the names of the steps that the run command runs, in order.
@@ -80,6 +81,10 @@ const (
 	TrashListed
 	RestorePlanned
 	Restored
+
+	AlreadyUndone
+	UndoPlanned
+	Undone
 
 	// NumCodes is the number of codes.
 	NumCodes

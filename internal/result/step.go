@@ -68,6 +68,7 @@ type Step struct {
 	Orphans           *Orphans           `json:"orphans,omitempty"`
 	Repair            *Repair            `json:"repair,omitempty"`
 	Restore           *Restore           `json:"restore,omitempty"`
+	UndoTTL           *UndoTTL           `json:"undo,omitempty"`
 	Duration          Seconds            `json:"duration_seconds"`
 	ClaimWait         Seconds            `json:"claim_wait_seconds"`
 	ClaimHold         Seconds            `json:"claim_hold_seconds"`

@@ -69,6 +69,8 @@ type Restore struct {
 	Expirations []Expiration `json:"expirations,omitempty"`
 	// Undo is nil unless the table can return to the metadata file of an expiration without losing a later change.
 	Undo *Undo `json:"undo,omitempty"`
+	// UndoTTL is the command that gets the rows of the last drop back. It is set if the drop can still be undone.
+	UndoTTL string `json:"undo_ttl_command,omitempty"`
 }
 
 // Expiration describes the expired snapshots whose files one run moved to the trash.

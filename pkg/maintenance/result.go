@@ -39,6 +39,7 @@ type TableResult struct {
 	Orphans    *OrphanResult
 	Repair     *RepairResult
 	Restore    *RestoreResult
+	UndoTTL    *UndoTTLResult
 }
 
 // newReport converts the runner's report to the public type. raw is nil if the run did not start, which gives the zero
@@ -69,6 +70,8 @@ func newReport(raw *runner.Report) Report {
 				out.Repair = new(newRepairResult(s))
 			case result.StepRestore:
 				out.Restore = new(newRestoreResult(s))
+			case result.StepUndo:
+				out.UndoTTL = new(newUndoTTLResult(s))
 			}
 		}
 		rep.Tables = append(rep.Tables, out)

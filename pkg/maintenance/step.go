@@ -22,7 +22,7 @@ import (
 
 // Step tells [Maintainer.Apply] which step to run, and with which options. It is a value of one of these types:
 // [TTLOptions], [CompactOptions], [ManifestsOptions], [StatisticsOptions], [ExpireOptions], [OrphanOptions],
-// [RepairOptions], [RestoreOptions] or [PublishOptions].
+// [RepairOptions], [RestoreOptions], [UndoTTLOptions] or [PublishOptions].
 type Step interface {
 	// build validates the options and returns the operation that the runner applies to each table. The operation keeps
 	// the options that no policy can set. Options with a key tag reach it through the table's policy.
