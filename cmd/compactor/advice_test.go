@@ -59,6 +59,7 @@ var adviceAudiences = map[string][]string{
 	"internal/step/expire":                       {"expire", "run", "repair"},
 	"internal/step/restore":                      {"restore"},
 	"internal/step/repair":                       {"repair"},
+	"internal/step/undrop":                       {"ttl"},
 	"internal/store":                             {"run", "check", "repair"},
 	"internal/gc/streams/converter.go":           {"compact", "run"},
 	"internal/gc/streams/summarykeys.go":         {"expire", "run", "repair"},
@@ -87,6 +88,7 @@ var adviceAudiences = map[string][]string{
 	"cmd/compactor/orphans.go":                   {"orphans"},
 	"cmd/compactor/repair.go":                    {"repair"},
 	"cmd/compactor/restore.go":                   {"restore"},
+	"cmd/compactor/ttl.go":                       {"ttl"},
 }
 
 var (
@@ -94,7 +96,7 @@ var (
 	// namedCommand matches the text before a flag that is part of a printed command.
 	namedCommand = regexp.MustCompile(`.*\b(compactor|aws) ([a-z0-9]+(?: [a-z]+)?)[^;,()\n]*$`)
 	// namedStep matches the text before a flag that is attributed to a step, as in "compact --rewrite-all".
-	namedStep = regexp.MustCompile(`\b(compact|repair) (?:with )?--(?:[^;,()\n]* --)?$`)
+	namedStep = regexp.MustCompile(`\b(compact|repair|ttl) (?:with )?--(?:[^;,()\n]* --)?$`)
 	// namedKey matches the text before a flag that is only an alternative to a configuration key.
 	namedKey = regexp.MustCompile(`[a-z]\.[a-z0-9_]+(?: \(|, )--$`)
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
@@ -31,6 +32,8 @@ type History struct {
 	Removals  []Removal `json:"removals"` // of the whole table, oldest first
 	// LastChange is the time of the latest commit or removal, even if the lists start later.
 	LastChange time.Time `json:"last_change,omitzero"`
+	// UndoTTL is the command that gets the rows of the last drop back. It is set if the drop can still be undone.
+	UndoTTL string `json:"undo_ttl_command,omitempty"`
 }
 
 // Commit is a snapshot that compactor committed. Before and After are nil if they are unknown.
@@ -179,6 +182,10 @@ func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History
 		h.Commits = append(h.Commits, c)
 	}
 
+	if branchview.Name(tbl) == table.MainBranch && history.CanUndoLastRun(tbl.Metadata()) {
+		h.UndoTTL = textfmt.Command(ctx, "ttl --undo", tablename.Of(tbl))
+	}
+
 	removals, trashErr := listRemovals(ctx, tbl)
 	h.Removals = slices.DeleteFunc(removals, func(r Removal) bool { return !isListed(r.At) })
 	return h, errors.Join(err, trashErr)
@@ -190,6 +197,9 @@ func (h History) WriteText(w io.Writer, o TextOptions) error {
 		tablename.Escape(h.Table), tablename.Escape(cmp.Or(h.Branch, table.MainBranch)), textfmt.Count(h.Snapshots, "snapshot"))
 	if len(h.Commits) > 0 {
 		text = formatGrid(h.columns(), o) + "\n" + h.total() + "\n"
+	}
+	if h.UndoTTL != "" {
+		text += "To get the rows of the last drop back, run: " + h.UndoTTL + "\n"
 	}
 	if len(h.Removals) > 0 {
 		text += "\n" + formatGrid(removalColumns(h.Removals), o)

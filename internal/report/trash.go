@@ -105,6 +105,10 @@ func writeRestore(line lineFunc, r *result.Restore, verbose bool) {
 	if len(r.Expirations) > 0 {
 		writeUndo(line, r)
 	}
+	if r.UndoTTL != "" {
+		line("ttl", "the rows of the last drop are not in the trash; to get them back, run:")
+		line(commandLabel, "%s", r.UndoTTL)
+	}
 }
 
 // writeUndo lists the expirations whose files were restored, and says how to get their snapshots back.

@@ -17,6 +17,7 @@ import (
 
 	"compactor/internal/commit"
 	"compactor/internal/iceberg/branchview"
+	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
 	"compactor/internal/parallel"
 	"compactor/internal/result"
@@ -53,6 +54,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	if err == nil {
 		if err := r.adviseUndo(ctx, tbl); err != nil {
 			r.committer.Result.Notes = append(r.committer.Result.Notes, "cannot tell whether the files belong to expired snapshots: "+err.Error())
+		}
+		if history.CanUndoLastRun(branchview.Main(tbl).Metadata()) {
+			r.rep.UndoTTL = r.committer.Command("ttl --undo")
 		}
 		err = r.conclude()
 	}
