@@ -26,6 +26,7 @@ type guard struct {
 
 var guards = slices.Concat(
 	commitGuards, catalogGuards, rewriteGuards, upsertGuards, repairGuards, ownershipGuards,
+	undoGuards,
 	ttlGuards, expireGuards, orphansGuards, settingsGuards, protectionGuards, importGuards, libraryGuards,
 )
 

@@ -52,7 +52,9 @@ final class Events {
         table.manageSnapshots().removeBranch("java").commit();
         return kept;
       }
-      default -> throw new IllegalArgumentException(command);
+      default -> {
+        return Changes.run(table, command, arguments);
+      }
     }
     return "";
   }
@@ -62,6 +64,7 @@ final class Events {
       catalog.close();
     }
     catalog = Oracle.localCatalog(arguments[0]);
+    Changes.lastSeen.clear();
     version = Integer.parseInt(arguments[1]);
     random = new Random(Long.parseLong(arguments[3]));
     Schema schema = new Schema(Oracle.SCHEMA.findField("id"), Types.NestedField.optional(2, "ts", Types.fromPrimitiveString(arguments[2])), Oracle.SCHEMA.findField("s"));
@@ -92,6 +95,9 @@ final class Events {
       Object ts = random.nextInt(10) == 0 ? null : value(time);
       for (int j = 0; j < 3; j++) {
         Record row = GenericRecord.create(table.schema()).copy("id", nextId++, "ts", ts, "s", "old");
+        if (table.schema().findField("extra") != null) {
+          row.setField("extra", i);
+        }
         PartitionKey key = new PartitionKey(table.spec(), table.schema());
         key.partition(new InternalRecordWrapper(table.schema().asStruct()).wrap(row));
         partitions.computeIfAbsent(key, _ -> new ArrayList<>()).add(row);

@@ -130,16 +130,17 @@ public final class Oracle {
   }
 
   static DeleteFile deletePosition(Table table, String version, DataFile file, long position) throws Exception {
+    PartitionSpec spec = table.specs().get(file.specId());
     if (version.equals("3")) {
       DVFileWriter writer = new BaseDVFileWriter(files(table, FileFormat.PUFFIN), path -> null);
       try (writer) {
-        writer.delete(file.location(), position, table.spec(), file.partition());
+        writer.delete(file.location(), position, spec, file.partition());
       }
       return writer.result().deleteFiles().get(0);
     }
 
     PositionDeleteWriter<Record> writer =
-        writers(table).newPositionDeleteWriter(files(table, FileFormat.PARQUET).newOutputFile(), table.spec(), file.partition());
+        writers(table).newPositionDeleteWriter(files(table, FileFormat.PARQUET).newOutputFile(), spec, file.partition());
     try (writer) {
       writer.write(PositionDelete.<Record>create().set(file.location(), position));
     }

@@ -44,6 +44,21 @@ func (e Events) DeleteOlder(snapshot int64, cutoff time.Time) []string {
 	return e.run("delete-older", snapshot, cutoff.Format(time.RFC3339))
 }
 
+// RowsWithIDs returns the sorted rows of main as "id,ts,s,extra,_row_id". A column that the table lacks is null.
+func (e Events) RowsWithIDs() []string { return e.run("read-with-ids") }
+
+// DeleteKey commits an equality delete in the partition where RowsWithIDs has last seen the row, even if it is gone.
+func (e Events) DeleteKey(id string) { e.run("delete-key", id) }
+
+// Upsert is like DeleteKey, but also adds a new version of the row to that partition.
+func (e Events) Upsert(id string) { e.run("upsert", id) }
+
+// DeletePosition deletes a live row by its position, unless its file already has a deletion vector.
+func (e Events) DeletePosition(id string) { e.run("delete-position", id) }
+
+// ToggleExtra adds the column extra, which Write then fills, or drops it.
+func (e Events) ToggleExtra() { e.run("toggle-extra") }
+
 func (e Events) run(arguments ...any) []string {
 	var words []string
 	for _, a := range arguments {

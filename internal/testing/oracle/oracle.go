@@ -33,7 +33,8 @@ func Start(t *testing.T) *Java {
 		Home: testenv.JavaHome(),
 		Jars: "oracle",
 		Sources: []string{
-			filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "Events.java"), filepath.Join(dir, "Rewrites.java"), filepath.Join(dir, "../interop/engines/Commands.java"),
+			filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "Events.java"), filepath.Join(dir, "Changes.java"), filepath.Join(dir, "Rewrites.java"),
+			filepath.Join(dir, "../interop/engines/Commands.java"),
 		},
 	})
 	server.Start(t)
