@@ -77,7 +77,7 @@ func PurgeTrash(ctx context.Context, owner *ownership.Checker, tbl *table.Table,
 
 // onlyCopyError returns the ErrBroken that tells the operator to restore the given files from the trash of tbl.
 func onlyCopyError(ctx context.Context, tbl *table.Table, files string) error {
-	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("the trash has the only copy of %s; run %s --all-runs", files, textfmt.Command(ctx, "restore", tablename.Of(tbl))))
+	return outcome.Mark(outcome.ErrBroken, fmt.Errorf("the trash has the only copy of %s; run %s", files, textfmt.Command(ctx, "restore", tablename.Of(tbl))+" --all-runs"))
 }
 
 // trashUsers tells a purge whether a table still references a file of the trash. It covers the trash's own table and its
@@ -178,7 +178,7 @@ func (u *trashUsers) load(ctx context.Context) error {
 	neighbors, err := u.owner.Search(ctx, current, ownership.Nearest)
 	if errors.Is(err, outcome.ErrSkipped) {
 		u.hasFoundTable = true
-		return fmt.Errorf("another name of the table may need its files, which %s --all-runs puts back: %w", textfmt.Command(ctx, "restore", tablename.Of(current)), err)
+		return fmt.Errorf("another name of the table may need its files, which %s puts back: %w", textfmt.Command(ctx, "restore", tablename.Of(current))+" --all-runs", err)
 	}
 	if err != nil {
 		return err

@@ -11,7 +11,6 @@ import (
 	"compactor/internal/runner"
 	"compactor/internal/step/ttl"
 	"compactor/internal/step/undrop"
-	"compactor/internal/textfmt"
 )
 
 // UndoTTLOptions configures [Maintainer.UndoTTL]. The zero value undoes the last run that dropped partitions.
@@ -92,7 +91,7 @@ func (op undoTTLOp) Run(ctx context.Context, t runner.Target) (result.Step, erro
 	}
 
 	cfg := commitConfig(t)
-	cfg.MoveBranches = textfmt.SplitList(t.Policy.TTL.MoveBranches)
+	cfg.MayMoveBranch = t.Policy.TTL.MayMove
 	rep, err := undrop.Run(ctx, cfg, compaction.Rewriter, t.Table, runner.Hooked(t.Runner, o))
 	rep.Notes = append(rep.Notes, notes...)
 	return explained(t, rep, err)

@@ -265,8 +265,9 @@ func (s *step) Committed(snapshotID int64) {
 
 	rep := s.committer.Result.TTL
 	s.removed.report(rep)
-	rep.UndoCommand = s.committer.Command("ttl --undo")
 	rep.IsBacklog = rep.IsBacklog || s.plan.isBacklog()
+	// Later runs may drop more before the operator reads the command.
+	rep.UndoCommand = s.committer.Command("ttl --undo") + textfmt.Flag("since", s.committer.Started().UTC().Format(time.RFC3339))
 	rep.FilesLeft = s.plan.old.files - len(s.plan.next)
 	rep.LastSnapshot = cmp.Or(rep.LastSnapshot, new(s.plan.snapshotID))
 	s.committer.Result.DeletesRemoved += len(s.plan.vectors)

@@ -153,3 +153,13 @@ func findDrop(tbl *table.Table, id int64) (_ history.Drop, isFound bool, _ error
 	}
 	return history.Drop{}, false, err
 }
+
+// branchesMovedByDrops returns the branches that have lost rows together with main. The policy that permitted it may be gone.
+func branchesMovedByDrops(tbl *table.Table) (names []string) {
+	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
+		if history.DropsPartitions(s) {
+			names = append(names, history.MovedBranches(s)...)
+		}
+	}
+	return names
+}

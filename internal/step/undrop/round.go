@@ -162,7 +162,7 @@ func (p *prepared) positions() (positions []int) {
 
 func (p *prepared) Stage(ctx context.Context, tbl *table.Table) (_ table.TableCommit, _ commit.Change, err error) {
 	changes := manifest.FileChanges{SnapshotID: tbl.CurrentSnapshot().SnapshotID, Operation: table.OpOverwrite}
-	if changes.MoveBranches, err = p.undo.admitBranches(tbl); err != nil {
+	if changes.MoveBranches, err = p.undo.committer.BranchesToMove(tbl); err != nil {
 		return table.TableCommit{}, nil, err
 	}
 

@@ -54,12 +54,13 @@ type Rewriter interface {
 }
 
 // Run adds the rows of the selected drops to main again, oldest drop first. It acquires the claim only to commit.
-// cfg.MoveBranches, and the branches that have moved with a drop, move along if they point at the head of main.
+// A branch at the head of main moves along if it has moved with a drop, or if cfg.MayMoveBranch, which must be set, permits it.
 //
 // The error wraps ErrSkipped if nothing was restored because it is impossible or needs a decision, and ErrPartial if only
 // some files were.
 func Run(ctx context.Context, cfg commit.Config, rewriter Rewriter, tbl *table.Table, o Options) (result.Step, error) {
-	cfg.MoveBranches = slices.Concat(cfg.MoveBranches, branchesMovedByDrops(tbl))
+	moved, isListed := branchesMovedByDrops(tbl), cfg.MayMoveBranch
+	cfg.MayMoveBranch = func(name string) bool { return slices.Contains(moved, name) || isListed(name) }
 	u := &undo{
 		committer: commit.Begin(cfg, result.StepUndo, tbl), rewriter: rewriter, opts: o,
 		rep: &result.UndoTTL{Drops: []int64{}}, watcher: newWatcher(tbl), restored: map[uint64]bool{},
@@ -107,7 +108,7 @@ func (u *undo) run(ctx context.Context, tbl *table.Table) error {
 	if _, err := u.admitLaterCommits(ctx, tbl); err != nil {
 		return err
 	}
-	branches, err := u.admitBranches(tbl)
+	branches, err := c.BranchesToMove(tbl)
 	if err != nil {
 		return err
 	}

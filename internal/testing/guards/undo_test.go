@@ -156,9 +156,9 @@ var undoGuards = []guard{
 	},
 	{
 		name:        "an undo moves no branch that may be a backup",
-		file:        "internal/step/undrop/branches.go",
-		snippet:     "if !slices.Contains(mayMove, name) {\n",
-		replacement: "if false {\n",
+		file:        "internal/step/undrop/undrop.go",
+		snippet:     "slices.Contains(moved, name) || isListed(name)",
+		replacement: "slices.Contains(moved, name) || isListed(name) || true",
 		test:        "TestUndo_MovesOnlyPermittedBranches",
 	},
 }
