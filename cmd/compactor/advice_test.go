@@ -111,7 +111,7 @@ func TestAdvice_NamesFlagsOfItsCommand(t *testing.T) {
 		for _, message := range messages {
 			for _, at := range mentionedFlag.FindAllStringSubmatchIndex(message, -1) {
 				flag := message[at[2]:at[3]]
-				if flag == "x-s3" || flag == "xa-s3" { // The suffixes of S3 directory buckets.
+				if strings.HasSuffix(flag, "-s3") { // The suffixes of S3's directory buckets and table buckets.
 					continue
 				}
 				for _, command := range intendedCommands(t, flags, file, message[:at[2]]) {
