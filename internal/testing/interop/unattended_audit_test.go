@@ -10,6 +10,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/stretchr/testify/assert"
+
+	"compactor/internal/testing/testenv"
 )
 
 // slackDays is how late compactor may be. It can delay expiration and the search for orphans by a day.
