@@ -48,6 +48,8 @@ type evaluator struct {
 	// disjoint is true for a file whose range of sort keys overlaps that of no other medium or full-size file that
 	// writers have added to its partition. Such a file seems sorted already, so it is not rewritten just to sort it.
 	disjoint map[*snapshot.Entry]bool
+	// hasEqualityMatch is the snapshot's EqualityMatcher.
+	hasEqualityMatch func(*snapshot.Entry) bool
 	// unusableDeletes finds the delete files for which deleteSkipReason has a reason.
 	unusableDeletes *snapshot.DeleteFilter
 }
@@ -72,7 +74,8 @@ func (e *evaluator) evaluate(entry *snapshot.Entry) (snapshot.File, mark, error)
 	tooMany := o.DeleteFileThreshold > 0 && load.Files >= o.DeleteFileThreshold
 	backlog := load.Files > 0 && e.hasBacklog(entry, load)
 	reachesRatio := load.Rows > 0 && deleteRatio >= o.DeleteRatioThreshold
-	m.tooManyDeletes = tooMany || backlog || reachesRatio
+	m.isSwept = e.needsSweep(entry, applied)
+	m.tooManyDeletes = tooMany || backlog || reachesRatio || m.isSwept
 	if !m.tooManyDeletes && load.Files > 0 {
 		m.agedDeletes = e.backlog.includesForAge(entry, deleteRatio) // hasBacklog has set the backlog.
 		m.tooManyDeletes = m.agedDeletes

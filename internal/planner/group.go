@@ -77,6 +77,8 @@ type mark struct {
 	small, large, tooManyDeletes bool
 	// agedDeletes means that tooManyDeletes is set only because old files have a lower threshold.
 	agedDeletes bool
+	// isSwept means that a sweep must rewrite the file. tooManyDeletes is then set too.
+	isSwept bool
 	// overlaps means that the file was selected because its range of sort keys overlaps too many other files.
 	overlaps bool
 	// lacksLayout means that the file may lack the declared order, or the layout that coldfront.sort-key requires. Its
@@ -140,6 +142,7 @@ func (g *Group) evaluate() string {
 	large := 0
 	tooManyDeletes := 0
 	agedDeletes := 0
+	swept := 0
 	overlaps := 0
 	hasLongRowGroups := false
 	g.Bytes = 0
@@ -153,6 +156,7 @@ func (g *Group) evaluate() string {
 		large += boolToInt(m.large)
 		tooManyDeletes += boolToInt(m.tooManyDeletes)
 		agedDeletes += boolToInt(m.agedDeletes)
+		swept += boolToInt(m.isSwept)
 		overlaps += boolToInt(m.overlaps)
 		hasLongRowGroups = hasLongRowGroups || m.longRowGroups
 	}
@@ -171,6 +175,8 @@ func (g *Group) evaluate() string {
 		return "row groups exceed " + table.ParquetRowGroupLimitKey
 	case !progress:
 		return ""
+	case swept > 0:
+		return fmt.Sprintf("a sweep applies the deletes of %d of %s", swept, textfmt.Count(files, "file"))
 	case tooManyDeletes > 0 && agedDeletes == tooManyDeletes:
 		return fmt.Sprintf("too many deletes for the file's age in %d of %s", agedDeletes, textfmt.Count(files, "file"))
 	case tooManyDeletes > 0:

@@ -58,7 +58,8 @@ func (g *grouper) run() error {
 		}
 	}
 
-	// Leave out the partitions that writers are still writing to.
+	// Leave out the partitions that writers are still writing to. A sweep cannot wait for them, because the writes may
+	// never end.
 	active := 0
 	partitions = slices.DeleteFunc(partitions, func(group *Group) bool {
 		skip := g.isActive(group)
@@ -66,7 +67,7 @@ func (g *grouper) run() error {
 		if small := group.countSmall(); skip && small >= max(2, g.options.MinInputFiles) {
 			p.ActiveFiles += small
 		}
-		return skip
+		return skip && !group.keepOnlySwept()
 	})
 
 	// Pack each partition's candidates into groups. Each group must justify a rewrite by itself, and fit in memory.

@@ -102,6 +102,9 @@ type Options struct {
 	// different data files, unless the table has file granularity. From format version 3, position delete files are
 	// replaced with deletion vectors.
 	EagerDeletes bool `json:",omitempty"`
+	// SweepSequence, if positive, is the sequence number of the snapshot at which a sweep began. Every data file that has
+	// deletes and is not newer than that snapshot is rewritten, even within MinPartitionIdle.
+	SweepSequence int64 `json:",omitempty"`
 	// MaxGroupBytes limits a group's input size. A larger file gets its own group. Default: 100 GiB.
 	MaxGroupBytes int64
 	// MaxOverlap is the number of files in a sorted or clustered partition whose ranges may contain the same key. Where
