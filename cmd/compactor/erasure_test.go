@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -173,10 +174,10 @@ func TestErasure_LeavesNoValue(t *testing.T) {
 	}
 }
 
-// The guide's weekly job and a scheduled run erase a row. Periods of zero stand for the weeks in between.
+// Scheduled runs with the guide's policy erase a row. Periods of zero stand for the weeks in between.
 func TestErasure_Routine(t *testing.T) {
 	testenv.Integration(t)
-	weekly := strings.Fields(sectionBlock(t, "docs/guides/deletes.md", "Routine erasure"))
+	policy := sectionBlock(t, "docs/guides/deletes.md", "Routine erasure")
 	isErased := iceberg.EqualTo(iceberg.Reference("name"), erasedName)
 	byPosition := func(f *fixture) { tabletest.DeleteWhere(f.t, f.load(), isErased) }
 	for name, c := range map[string]struct {
@@ -210,7 +211,9 @@ func TestErasure_Routine(t *testing.T) {
 			require.Contains(t, strings.Join(f.objectsWith(erasedName), " "), c.remains)
 
 			if c.remains == ".parquet" {
-				run(weekly[1], weekly[2:len(weekly)-1]...)
+				config, err := os.ReadFile(f.config)
+				require.NoError(t, err)
+				writeTextFile(t, f.config, string(config)+strings.ReplaceAll(policy, "sales.returns", f.name()))
 			} else {
 				tabletest.Append(t, f.load(), `[{"id":100}]`)
 				run("run", "--expire", "--orphans") // The delete has to be old before its manifests are merged.

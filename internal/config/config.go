@@ -186,6 +186,7 @@ type Compact struct {
 	MinInputFiles            int
 	DeleteFileThreshold      int // Zero derives the threshold from the data size.
 	DeleteRatioThreshold     float64
+	ApplyDeletesEvery        Retention // Zero leaves deletes to the thresholds.
 	RewriteDeletes           bool
 	MaxFileGroupSize         Size
 	Where                    string   // Empty selects all files.

@@ -267,6 +267,8 @@ func compactKeys() []*key {
 			zeroDoc: "20 to 1000 equality delete files, unless they are converted"},
 		{name: "compact.delete_ratio_threshold", doc: "This ratio of deleted rows makes a data file a candidate. Unless the value is above the default, 9% are enough in a quiet partition, and as little as 2% in an old file. Without rewrite_deletes, an equality delete record counts as one row of the data it applies to.",
 			def: "0.3", low: "0.0001", high: "1"},
+		{name: "compact.apply_deletes_every", doc: "Once in this period, compactor run rewrites every data file that has deletes, so that the deleted rows can leave storage. If that is overdue by another period, compactor check fails.",
+			def: "0", low: "1h", high: "36500d", zeroDoc: "disabled"},
 		{name: "compact.rewrite_deletes", doc: "Convert equality deletes to position deletes, or to deletion vectors in format v3. A scan of over 200 million rows waits up to 19 hours for enough of them. A table that Apache Beam writes to is converted only if this key is set.",
 			def: "true"},
 		{name: keyMaxGroupSize, doc: "Maximum input size of a file group. Unless claim.max_hold is 0, bin-packed groups are also limited to twice the target size, and sorted groups by the available time and temporary space.",

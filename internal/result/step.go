@@ -55,6 +55,7 @@ type Step struct {
 	ReclaimableBytes  int64              `json:"reclaimable_bytes,omitempty"` // an estimate of what a disabled step would free
 	Notes             []string           `json:"notes,omitempty"`             // decisions that the operator may not expect
 	Overdue           []Overdue          `json:"overdue,omitempty"`           // rows that the step's policy should have removed, by cause
+	SweepDue          time.Time          `json:"sweep_due,omitzero"`          // of the unfinished sweep of deletes, or else the next
 	Skipped           []planner.Skip     `json:"skipped,omitempty"`
 	Failed            []planner.Skip     `json:"failed,omitempty"`
 	Rounds            []Round            `json:"rounds,omitempty"`

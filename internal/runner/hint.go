@@ -109,6 +109,8 @@ type stepHint struct {
 	// Version is a hash of the table's state (versionDigest), by which a later run recognizes an unchanged table. It is
 	// empty unless the step found nothing to do.
 	Version string `json:"version,omitempty"`
+	// DueAt, if not zero, is when the step has work even if the table is unchanged.
+	DueAt time.Time `json:"due_at,omitzero"`
 	// Result is the part of the step's last result that the runs that skip the step report again.
 	Result storedResult `json:"result"`
 
@@ -256,7 +258,9 @@ func (t Target) resultFromHint(ctx context.Context, op Operation) (rep result.St
 	case last.Version == versionDigest(t.Table):
 		rep = last.Result.step()
 		rep.UnchangedSince = last.RanAt
-		canSkip = recurrence.HasAged == nil || !recurrence.HasAged(last.RanAt)
+		rep.SweepDue = last.DueAt
+		isDue := !last.DueAt.IsZero() && !time.Now().Before(last.DueAt)
+		canSkip = !isDue && (recurrence.HasAged == nil || !recurrence.HasAged(last.RanAt))
 	}
 	if !canSkip {
 		return result.Step{}, false
@@ -330,7 +334,7 @@ func (t Target) remember(ctx context.Context, op Operation, started time.Time, r
 
 	// Build the new entry. A step that was given cold manifests may not have read them, so it keeps the old start of
 	// maxHintAge. A step that did work records no version, so only an interval can let the next run skip it.
-	next := stepHint{Settings: t.settingsDigest(recurrence), Since: started.UTC(), RanAt: started.UTC(), Result: newStoredResult(rep)}
+	next := stepHint{Settings: t.settingsDigest(recurrence), Since: started.UTC(), RanAt: started.UTC(), DueAt: rep.SweepDue, Result: newStoredResult(rep)}
 	if last.Cold != nil {
 		next.Since = last.Since
 	}

@@ -186,6 +186,14 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 	defer endProgress()
 	ctx = t.Runner.Budget.ShareUploads(ctx)
 
+	var sweep *deleteSweep
+	if t.IsScheduled() && t.Policy.Compact.ApplyDeletesEvery > 0 {
+		if sweep, err = loadSweep(ctx, t); err != nil {
+			return rep, err
+		}
+		sweep.begin(ctx, &o.Compact)
+	}
+
 	// Every case plans and commits through package compact. The cases differ in who rewrites the file groups.
 	switch {
 	case t.DryRun || !op.isDistributed():
@@ -196,6 +204,9 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 		rep, err = distributed.Remote(ctx, o, t.Table, sparkWorkers{t})
 	default:
 		rep, err = distributed.Remote(ctx, o, t.Table, callerWorkers(op.Remote))
+	}
+	if sweep != nil {
+		sweep.end(ctx, &rep, err)
 	}
 
 	rep.Target = result.Target{Bytes: o.Compact.Plan.TargetFileSize, Setting: t.OriginOf("compact.target_file_size").Setting()}

@@ -28,6 +28,7 @@ var guards = slices.Concat(
 	commitGuards, catalogGuards, rewriteGuards, upsertGuards, repairGuards, ownershipGuards,
 	undoGuards,
 	ttlGuards, expireGuards, orphansGuards, settingsGuards, protectionGuards, importGuards, libraryGuards,
+	sweepGuards,
 )
 
 func readSource(t *testing.T, file string) string {
