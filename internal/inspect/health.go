@@ -20,6 +20,7 @@ type Health struct {
 	Sizes          []SizeBucket       `json:"sizes"` // histogram of data files
 	Partitions     Partitions         `json:"partitions"`
 	Deletes        Deletes            `json:"deletes"`
+	Erasure        *Erasure           `json:"erasure,omitempty"` // nil without compact.apply_deletes_every
 	Snapshots      Snapshots          `json:"snapshots"`
 	Manifests      Manifests          `json:"manifests"`
 	Metadata       MetadataFile       `json:"metadata"`

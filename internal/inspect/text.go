@@ -31,6 +31,9 @@ func (h Health) WriteText(w io.Writer, o TextOptions) error {
 	if d := h.Deletes; d.DanglingFiles > 0 {
 		p.addLine("  dangling", "%s of them, with %s for no live data file; compaction removes them", humanize.Comma(d.DanglingFiles), textfmt.Count(d.DanglingRecords, "record"))
 	}
+	if h.Erasure != nil {
+		h.Erasure.write(p)
+	}
 	h.writeSnapshots(p)
 
 	m := h.Manifests

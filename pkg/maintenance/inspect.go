@@ -211,6 +211,7 @@ func (i inspector) inspectTable(ctx context.Context, tgt runner.Target, orphanMe
 		return h, fmt.Errorf("%s: %w", tgt.Name, check.Suggest(err, tgt.Runner.Commands.On("check", tgt.Name)))
 	}
 	h.Table = tgt.Name
+	h.Erasure = describeErasure(view)
 	if i.opts.History {
 		h.History = inspect.HistoryPoints(ctx, view.Table)
 	}
