@@ -20,7 +20,11 @@ const slackDays = 1
 // inspectionDays is the interval at which the result of inspect is compared with the bucket.
 const inspectionDays = 3
 
-const hintSuffix = "/_compactor/hint.json"
+// Records that stay in a table's location.
+const (
+	hintSuffix   = "/_compactor/hint.json"
+	sweepsSuffix = "/_compactor/sweeps.json"
+)
 
 // fileModel tracks the stored files that no table references, by object key.
 type fileModel struct {
@@ -245,7 +249,7 @@ func (s *simulation) auditGarbage(garbage map[string]int64, excused []string) {
 		s.files.garbage[key] = since
 
 		isExcused := slices.ContainsFunc(excused, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
-		if isExcused || strings.HasSuffix(key, hintSuffix) {
+		if isExcused || strings.HasSuffix(key, hintSuffix) || strings.HasSuffix(key, sweepsSuffix) {
 			continue
 		}
 		limit := orphanDays

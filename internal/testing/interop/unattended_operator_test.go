@@ -112,6 +112,7 @@ type tableReport struct {
 	Status   string
 	ExitCode int `json:"exit_code"`
 	Steps    []stepReport
+	Erasure  struct{ Total string }
 	Storage  struct {
 		Live        int64 `json:"live_bytes"`
 		Retained    int64 `json:"retained_bytes"`

@@ -20,6 +20,9 @@ defaults:
   orphans: {enabled: true}
 tables:
   - {match: shop.scratch, orphans: {trash_dropped_tables: true}}
+  - {match: shop.people, compact: {apply_deletes_every: 7d}}
+  - {match: shop.accounts, compact: {apply_deletes_every: 7d}}
+  - {match: shop.events, compact: {apply_deletes_every: 1d}}
   - {match: shop.backup, orphans: {enabled: false}}
   - {match: shop.archive, orphans: {enabled: false}, expire: {use_trash: true}}
 `
@@ -43,6 +46,7 @@ func TestUnattended_NinetyDays(t *testing.T) {
 	s.planExpirationByPyIceberg()
 	s.planManualMaintenance()
 	s.planFailedCommit()
+	s.planErasure()
 	s.planThirtyDayTable()
 
 	for s.day = 1; s.day <= 90; s.day++ {

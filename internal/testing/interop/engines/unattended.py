@@ -66,6 +66,10 @@ class Lake:
         else:
             getattr(self.catalog.load_table(name), operation)(batch)
 
+    def delete(self, name: str, row_id: int) -> None:
+        """Deletes a row with DuckDB, which writes a position delete."""
+        self.duck.execute(f"DELETE FROM lake.{name} WHERE id = {row_id}")
+
     def expire(self, name):
         """Expires all snapshots but the current one. PyIceberg deletes no files."""
         table = self.catalog.load_table(name)
