@@ -33,12 +33,12 @@ type Step interface {
 // optional methods of an operation by type assertion, and would silently ignore a method with the wrong signature.
 // These declarations make that a compile error.
 var (
-	_                      = []runner.Recurring{ttlOp{}, compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
-	_                      = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
-	_ runner.OverdueFinder = ttlOp{}
-	_ runner.ColdFinder    = compactOp{}
-	_ runner.WorkFinder    = compactOp{}
-	_ runner.SelfLoading   = (*repairOp)(nil)
+	_                    = []runner.Recurring{ttlOp{}, compactOp{}, manifestsOp{}, statisticsOp{}, expireOp{}, orphansOp{}}
+	_                    = []runner.Reclaimer{expireOp{}, measuredExpiration{}}
+	_                    = []runner.OverdueFinder{ttlOp{}, compactOp{}}
+	_ runner.ColdFinder  = compactOp{}
+	_ runner.WorkFinder  = compactOp{}
+	_ runner.SelfLoading = (*repairOp)(nil)
 )
 
 // scheduled returns the steps of a scheduled run in order, whether or not a policy enables them.
