@@ -62,10 +62,13 @@ func (n NearMiss) describe(keys []string) string {
 		owner = n.Meant.Glob
 	}
 	text = fmt.Sprintf("%s; if the entry is meant for another table, give %s its own entry that sets %s", text, owner, strings.Join(keys, " and "))
-	if slices.Contains(keys, sectionTTL) {
-		text += ", such as ttl: {enabled: false}"
+	if slices.Contains(keys, keyDisabled) {
+		text += " (disabled: false)"
 	}
-	return text
+	if slices.Contains(keys, sectionTTL) {
+		text += " (ttl: {enabled: false} if it has none)"
+	}
+	return text + " as the first entry, so that it overrides no other"
 }
 
 // WouldKeepMore reports whether the pattern of miss would prevent a deletion if it matched the table. The pattern must

@@ -50,7 +50,7 @@ func writeUndoTTL(line lineFunc, s result.Step) {
 	}
 	line("drop", "%s", list(u.Drops))
 	if len(u.LaterDeletes) > 0 {
-		line("warning", "%s deleted or updated rows after the drop; only equality deletes apply to the restored rows", list(u.LaterDeletes))
+		line("warning", "%s deleted or updated rows after the drop; restored rows that they would have changed are back as they were, except after an upsert", list(u.LaterDeletes))
 	}
 	if len(u.LaterAdditions) > 0 {
 		line("warning", "%s added rows to the dropped partitions; check them for duplicates", list(u.LaterAdditions))

@@ -86,7 +86,7 @@ func (t *Trash) Purge(ctx context.Context, o PurgeOptions) (result.Purge, error)
 		}
 	}
 	if err != nil {
-		return p.rep, fmt.Errorf("empty the trash: %w", outcome.Mark(outcome.ErrPartial, err))
+		return p.rep, fmt.Errorf("cannot purge the trash: %w", outcome.Mark(outcome.ErrPartial, err))
 	}
 	return p.rep, nil
 }

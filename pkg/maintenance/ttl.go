@@ -73,7 +73,7 @@ func (ttlOp) Run(ctx context.Context, t runner.Target) (result.Step, error) {
 	rep, err := ttl.Run(ctx, ttlConfig(t), t.Table, ttlOptions(t))
 	if dropped := rep.TTL; dropped.IsBacklog && !t.DryRun {
 		t.Runner.Alert().Str("table", t.Name).Int64("rows", dropped.Rows).Str("before", textfmt.Time(dropped.DroppedBefore)).
-			Str("undo", dropped.UndoCommand).Msg("ttl has dropped a backlog; check that the policy is right")
+			Str("undo", dropped.UndoCommand).Msg("ttl has dropped a backlog; if that is a mistake, correct the policy and undo the drop")
 	}
 	return explained(t, rep, err)
 }

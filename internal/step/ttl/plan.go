@@ -90,10 +90,10 @@ type plan struct {
 
 // newPlan plans the current snapshot of tbl, which has the given manifests. It reads only the manifests that may list
 // an old partition, and the delete manifests if there are any such.
-func newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule, limit roundLimit) (*plan, error) {
+func (s *step) newPlan(ctx context.Context, tbl *table.Table, reader manifest.Reader, manifests []iceberg.ManifestFile, r rule) (*plan, error) {
 	reader.Bounds = true
 	p := &plan{
-		snapshotID: tbl.CurrentSnapshot().SnapshotID, rule: r, limit: limit, meta: tbl.Metadata(), reader: reader, manifests: manifests,
+		snapshotID: tbl.CurrentSnapshot().SnapshotID, rule: r, limit: s.limit, meta: tbl.Metadata(), reader: reader, manifests: manifests,
 		deleted: map[manifest.PathHash]int64{},
 	}
 

@@ -79,11 +79,12 @@ func (c spelled) ofPartition(fields []timeField, values map[int]any) (period, er
 	if isValid {
 		return p, nil
 	}
-	advice := spellingAdvice
+	advice := spellingAdvice + ", or separate columns as in column: {year: Y, month: M, day: D}"
 	if len(c.columns) > 1 {
 		advice = "check the roles of the columns; years must be from 1970 to 2100"
 	}
-	return period{}, outcome.Usagef("ttl.column: %s has the value %.40q, which is no valid period, so nothing is dropped; %s", c.name, p.text, advice)
+	return period{}, outcome.Usagef("ttl.column: %s has the value %.40q, which is no valid period, so nothing is dropped; %s; "+
+		"if only that value is wrong, update or delete its rows with a query engine", c.name, p.text, advice)
 }
 
 // ofBounds returns the periods of the bounds, if they spell one. Bounds may be truncated, so others are no evidence.
@@ -97,8 +98,9 @@ func (c spelled) ofBounds(df iceberg.DataFile) (lower, upper period) {
 		low := textOf(scalar.DecodeBound(column.Type, lowBound))
 		high := textOf(scalar.DecodeBound(column.Type, highBound))
 
-		// As strings, the month 9 sorts after 12. Once a part differs within the file, the later parts bound nothing.
-		isOrdered := i == 0 || column.Type != iceberg.PrimitiveTypes.String
+		// As strings, the month 9 sorts after 12, but no number that sorts before 12 is larger. Once a part differs within the
+		// file, the later parts bound nothing.
+		isOrdered := i == 0 || column.Type != iceberg.PrimitiveTypes.String || len(high) == 2
 		if low == high || isOrdered {
 			lowParts = append(lowParts, low)
 			highParts = append(highParts, high)

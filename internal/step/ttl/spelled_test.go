@@ -9,6 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
+	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
 	"compactor/internal/outcome"
@@ -228,5 +229,33 @@ func TestTTL_SuggestsThePartitionColumn(t *testing.T) {
 		err := h.run()
 		require.ErrorIs(t, err, outcome.ErrUsage)
 		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestOverdue_SeparateColumnsGoByTheirBounds(t *testing.T) {
+	for name, c := range map[string]struct {
+		months    [2]string
+		isOverdue bool
+	}{
+		"padded months":                {[2]string{"01", "03"}, true},
+		"a late month behind an early": {[2]string{"12", "3"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHiveTable(t, asString, "{year: y, month: m}", "y", "m")
+			evolve := func(change func(*table.UpdateSpec) *table.UpdateSpec) {
+				tx := h.Load().NewTransaction()
+				require.NoError(t, change(tx.UpdateSpec(true)).Commit())
+				_, err := tx.Commit(t.Context())
+				require.NoError(t, err)
+			}
+			evolve(func(u *table.UpdateSpec) *table.UpdateSpec { return u.RemoveField("m") })
+			tabletest.Append(t, h.Load(), fmt.Sprintf(`[{"y": "2027", "m": %q}, {"y": "2027", "m": %q}]`, c.months[0], c.months[1]))
+			evolve(func(u *table.UpdateSpec) *table.UpdateSpec { return u.AddIdentity("m") })
+
+			inJuly := func(o *ttl.Options) { o.Now = func() time.Time { return time.Date(2027, 7, 1, 0, 0, 0, 0, time.UTC) } }
+			rep, err := h.Apply(steptest.Tuned(maintenance.TTLOptions{}, inJuly))
+			require.NoError(t, err)
+			require.Equal(t, c.isOverdue, len(rep.Overdue) > 0)
+		})
 	}
 }

@@ -181,7 +181,7 @@ func (s *step) planOf(ctx context.Context, tbl *table.Table) (*plan, error) {
 			return p, err
 		}
 	}
-	return newPlan(ctx, tbl, reader, manifests, r, s.limit)
+	return s.newPlan(ctx, tbl, reader, manifests, r)
 }
 
 func (s *step) ruleOf(tbl *table.Table) (rule, error) {

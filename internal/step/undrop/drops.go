@@ -1,6 +1,7 @@
 package undrop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,6 +87,41 @@ func (u *undo) survey(ctx context.Context, tbl *table.Table, drops []history.Dro
 		if u.wanted > before {
 			u.queue = append(u.queue, id)
 		}
+	}
+	return nil
+}
+
+// noteEarlierDrops adds a note if drops before the first selected one have rows that an undo would restore. A wrong policy
+// is often in force for several runs, and the last of them may have dropped only a few late rows.
+func (u *undo) noteEarlierDrops(ctx context.Context, tbl *table.Table, firstSelected history.Drop) error {
+	all, err := history.Drops(tbl.Metadata())
+	if err != nil {
+		return err
+	}
+
+	var since *table.Snapshot
+	var rows int64
+	for _, d := range all {
+		if d.Snapshot.SnapshotID == firstSelected.Snapshot.SnapshotID {
+			break
+		}
+		if d.Parent == nil || d.IsUndone() {
+			continue
+		}
+		for f, err := range droppedFiles(ctx, tbl, d) {
+			if err != nil {
+				return err
+			}
+			if u.wants(d, f) {
+				since = cmp.Or(since, d.Snapshot)
+				rows += f.file.Count()
+			}
+		}
+	}
+
+	if since != nil {
+		u.committer.Result.Notes = append(u.committer.Result.Notes, fmt.Sprintf("earlier drops have removed up to %s that the policy does not select; to get them back too, run %s",
+			textfmt.Count(rows, "more row"), u.committer.Command("ttl --undo")+textfmt.Flag("since", timeOf(since))))
 	}
 	return nil
 }

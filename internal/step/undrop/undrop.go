@@ -95,6 +95,9 @@ func (u *undo) run(ctx context.Context, tbl *table.Table) error {
 	if err := u.survey(ctx, tbl, drops); err != nil {
 		return err
 	}
+	if err := u.noteEarlierDrops(ctx, tbl, drops[0]); err != nil {
+		return err
+	}
 	if len(u.queue) == 0 {
 		return u.explainEmptyQueue(drops)
 	}

@@ -180,8 +180,16 @@ func TestUndo_TakesAllRoundsOfTheLastRunOnly(t *testing.T) {
 	dropWith(f, policy(30, ""), steptest.Tuned(maintenance.TTLOptions{}, func(o *ttl.Options) { o.RoundFiles = 1 }))
 
 	require.Len(t, apply(f, undo).UndoTTL.Drops, 3)
-	require.Equal(t, outcome.NothingToDo, apply(f, undo).Status)
+	repeated := apply(f, undo)
+	require.Equal(t, outcome.NothingToDo, repeated.Status)
 	requireIDs(t, f.Load(), 0, 400, 500, 600)
+
+	// The earlier drop is named unless the policy still selects its rows.
+	require.Len(t, repeated.Notes, 1)
+	require.Regexp(t, `up to 1 more row .* run compactor ttl --undo ns.events --since '`+first.UTC().Format(time.RFC3339), repeated.Notes[0])
+	f.YAML = policy(80, "")
+	require.Empty(t, apply(f, undo).Notes)
+	f.YAML = ""
 
 	requireRejected(f, maintenance.UndoTTLOptions{Since: time.Now().Add(time.Hour)}, "no drop was committed since")
 	apply(f, maintenance.UndoTTLOptions{Since: first})
