@@ -23,6 +23,7 @@ import (
 // prefix of a path applies.
 var adviceAudiences = map[string][]string{
 	"pkg/maintenance/check.go":                   {"check"},
+	"pkg/maintenance/erasure.go":                 {"run"},
 	"pkg/maintenance/inspect.go":                 {"inspect"},
 	"internal/step/distributed":                  {"compact"},
 	"internal/catalog":                           {"run", "check", "repair", "inspect", "doctor"},
