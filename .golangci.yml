@@ -285,6 +285,8 @@ linters:
       forbid:
         - pattern: ^(store\.FS\.(Remove|DeleteFiles|TryDelete)|trash\.Trash\.(Move|Purge))$
           msg: delete a table's files through gc.otherUsers, which asks who else needs them
+        - pattern: ^(table\.(WithRowFilter|(Table|Transaction)\.(Delete|Overwrite|OverwriteTable|RewriteDataFiles)|Scan\.ReadTasks)|(exprs|substrait)\..*)$
+          msg: the binary lacks the Substrait functions with which iceberg-go filters rows; see package nosubstrait
         - pattern: ^os\.Exit$
           msg: only main.go may exit; return an error
         - pattern: ^time\.Sleep$
@@ -334,6 +336,9 @@ linters:
         linters: [forbidigo]
         text: os\.Exit
         # Only main may exit the process.
+      - path: _test\.go|internal/testing/
+        linters: [forbidigo]
+        text: nosubstrait
       - path: _test\.go|internal/(testing|store|trash)/|internal/gc/(otherusers_delete|delete)\.go|internal/catalog/metastore/commit\.go|cmd/compactor/internal/doctor/|pkg/rewrite/fileio\.go
         linters: [forbidigo]
         text: gc\.otherUsers

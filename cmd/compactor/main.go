@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"compactor/cmd/compactor/internal/cmdline"
+	_ "compactor/cmd/compactor/internal/nosubstrait"
 	"compactor/internal/tablename"
 )
 
