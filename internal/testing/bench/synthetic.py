@@ -16,7 +16,7 @@ import duckdb
 import pyarrow
 import pyarrow.parquet
 from pyiceberg.manifest import MANIFEST_LIST_FILE_SCHEMAS, data_file_with_partition, manifest_entry_schema_with_data_file
-from pyiceberg.types import IntegerType, NestedField, StructType
+from pyiceberg.types import DateType, IntegerType, NestedField, StructType
 from pyiceberg.utils.schema_conversion import AvroSchemaConversion
 
 import rows
@@ -111,7 +111,8 @@ class Table:
         self.schemas = [{"type": "struct", "schema-id": 0, "fields": fields}]
         self.spec = [{"source-id": 1, "field-id": 1000, "name": "part", "transform": "identity"}] if partitioned else []
 
-        partition = StructType(*(NestedField(field["field-id"], field["name"], IntegerType(), required=False) for field in self.spec))
+        stored_type = DateType() if partition_type == "date" else IntegerType()
+        partition = StructType(*(NestedField(field["field-id"], field["name"], stored_type, required=False) for field in self.spec))
         self._entry_schema = avro_schema(manifest_entry_schema_with_data_file(2, data_file_with_partition(partition, 2)), "manifest_entry")
         # PyIceberg declares equality_ids as longs, which Iceberg Java rejects.
         self._entry_schema = self._entry_schema.replace('"element-id": 136, "items": "long"', '"element-id": 136, "items": "int"')
