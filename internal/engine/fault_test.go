@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"slices"
 	"strings"
@@ -17,6 +18,8 @@ import (
 
 	"compactor/internal/iceberg/deletefile"
 	"compactor/internal/outcome"
+	"compactor/internal/parquet"
+	"compactor/internal/parquet/column"
 	"compactor/internal/parquet/splice"
 	"compactor/internal/planner"
 	"compactor/internal/store/tableio"
@@ -249,4 +252,48 @@ func TestRewrite_RequiresDisjointGroups(t *testing.T) {
 	_, tbl, planned := tenFileTable(t)
 	_, err := New(Options{}).Rewrite(t.Context(), tbl, tableio.New(), []planner.Group{planned.Groups[0], planned.Groups[0]})
 	require.ErrorIs(t, err, outcome.ErrIntegrity)
+}
+
+// Each bug leaves the page's size and checksum valid, as a bug of the encoder would.
+func TestVerify_DetectsFaultyFrames(t *testing.T) {
+	e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+	for file := range 5 {
+		var rows []string
+		for n := 1000 * file; n < 1000*(file+1); n++ {
+			rows = append(rows, fmt.Sprintf(`{"id":%d}`, n*n*7919%9999991))
+		}
+		e.AppendJSON(rows...)
+	}
+	tbl, planned := e.Load(), e.plan(planner.Options{})
+
+	for name, position := range map[string]func(size int) int{
+		"block header": func(int) int { return 7 }, "literals": func(size int) int { return size / 2 }, "sequences": func(size int) int { return size - 2 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := New(Options{}).WithFaults(Faults{BeforeChunk: func(path []string, chunk *column.Output) {
+				if path[0] != "id" {
+					return
+				}
+				header, _, err := parquet.ReadPageHeader(chunk.Pieces[0])
+				assert.NoError(t, err)
+				frame := chunk.Pieces[1]
+				frame[position(len(frame))] ^= 0x10
+
+				// The checksum is a variable-length number, so the header may change its size.
+				header.CRC = new(int32(crc32.ChecksumIEEE(frame)))
+				growth := len(header.Append(nil)) - len(chunk.Pieces[0])
+				chunk.Pieces[0] = header.Append(nil)
+				chunk.Size += int64(growth)
+				chunk.Uncompressed += int64(growth)
+				chunk.Locations[0].Size += int32(growth)
+			}})
+			results, err := r.Rewrite(t.Context(), tbl, tableio.New(), planned.Groups)
+			require.NoError(t, err)
+			require.NoError(t, results[0].Err)
+
+			_, err = r.Check(t.Context(), tbl, planned, results)
+			require.ErrorIs(t, err, outcome.ErrIntegrity)
+			require.NotContains(t, err.Error(), "checksum mismatch")
+		})
+	}
 }

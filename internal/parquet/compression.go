@@ -8,7 +8,6 @@ import (
 	"io"
 
 	"github.com/apache/arrow-go/v18/parquet/compress"
-	"github.com/klauspost/compress/huff0"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
@@ -37,7 +36,7 @@ type CodecPool struct {
 	encoders     FreeList[*zstd.Encoder]
 	fastEncoders FreeList[*zstd.Encoder] // at fastestLevel
 	decoders     FreeList[*zstd.Decoder]
-	huffman      FreeList[*huff0.Scratch]
+	frames       FreeList[*zstdframe.Encoder]
 }
 
 // fastestLevel is the compression level for codecs other than the table's.
@@ -206,6 +205,7 @@ func (p *CodecPool) Encode(c Codec, dst, src []byte) ([]byte, error) {
 const (
 	maxHuffmanTrialPercent = 10
 	minHuffmanSavedPercent = 1
+	minHuffmanTrialBytes   = 1 << 10
 )
 
 // defaultZstdWindowBytes covers a page or a dictionary of the default size, in a quarter of the memory that the library
@@ -218,8 +218,12 @@ func (p *CodecPool) encodeZstd(dst, src []byte) ([]byte, error) {
 	if err != nil || !p.isDefaultZstd(Zstd) || size <= len(src)-len(src)/100*maxHuffmanTrialPercent {
 		return body, err
 	}
+	if len(src) < minHuffmanTrialBytes || len(src) > zstdframe.MaxBytes {
+		return body, nil
+	}
 
-	if both, isSmaller := p.appendHuffman(body, src, size-size/100*minHuffmanSavedPercent); isSmaller {
+	both := p.appendFrame((*zstdframe.Encoder).AppendHuffman, body, src)
+	if len(both)-len(body) <= size-size/100*minHuffmanSavedPercent {
 		return append(both[:len(dst)], both[len(body):]...), nil
 	}
 	return body, nil
@@ -237,14 +241,14 @@ func encodeZstdAt(level int, encoders *FreeList[*zstd.Encoder], dst, src []byte)
 	return e.EncodeAll(src, dst), nil
 }
 
-// appendHuffman calls zstdframe.AppendHuffman with reused working memory.
-func (p *CodecPool) appendHuffman(dst, src []byte, maxBytes int) ([]byte, bool) {
-	scratch, ok := p.huffman.Take()
+// appendFrame calls a method of zstdframe.Encoder with reused working memory.
+func (p *CodecPool) appendFrame(method func(e *zstdframe.Encoder, dst, src []byte) []byte, dst, src []byte) []byte {
+	e, ok := p.frames.Take()
 	if !ok {
-		scratch = &huff0.Scratch{}
+		e = new(zstdframe.Encoder)
 	}
-	defer p.huffman.Put(scratch)
-	return zstdframe.AppendHuffman(dst, src, maxBytes, scratch)
+	defer p.frames.Put(e)
+	return method(e, dst, src)
 }
 
 func newZstdEncoder(level int) (*zstd.Encoder, error) {

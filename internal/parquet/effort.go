@@ -2,13 +2,14 @@ package parquet
 
 import (
 	"math"
+	"slices"
 
 	"compactor/internal/parquet/zstdframe"
 )
 
 // Most of zstd's time goes into searching for matches, and dictionary indices, prices or UUIDs have few. On such pages, a
 // lower level or Huffman coding alone is two to three times as fast, and no larger. On other pages it is much larger, so
-// trials decide.
+// trials decide. They also try the match finders for 64-bit numbers, which are as fast and often smaller than the full level.
 
 // zstdMethod is a way to produce a zstd frame.
 type zstdMethod int
@@ -17,13 +18,41 @@ const (
 	fullLevel zstdMethod = iota
 	lowestLevel
 	huffmanOnly
+	asIntegers
+	asFractions
 )
+
+func (m zstdMethod) isForNumbers() bool { return m == asIntegers || m == asFractions }
+
+// maxDrift returns the relative change of the compression ratio that ends the use of a cheaper method.
+func (m zstdMethod) maxDrift() float64 {
+	if m.isForNumbers() { // They usually have a lead over the full level.
+		return 0.15
+	}
+	return 0.03
+}
+
+// PageShape is what is known about the content of a page. It affects only the size of the result, and the speed.
+type PageShape int
+
+// The shapes of pages.
+const (
+	AnyBytes    PageShape = iota
+	LongNumbers           // the page ends with PLAIN values of eight bytes
+)
+
+// candidates returns the cheaper methods that may suit the shape, in groups. The best method of a group is preferred to the
+// later groups.
+func (s PageShape) candidates() [][]zstdMethod {
+	if s == LongNumbers {
+		return [][]zstdMethod{{asIntegers, asFractions, huffmanOnly}, {lowestLevel}}
+	}
+	return [][]zstdMethod{{huffmanOnly}, {lowestLevel}}
+}
 
 const (
 	// maxMethodLoss is how much larger a cheaper method may make the sample of a trial.
 	maxMethodLoss = 1.003
-	// maxRatioDrift is the relative change of the compression ratio that ends the use of a cheaper method.
-	maxRatioDrift = 0.03
 	// maxHuffmanRatio rules out Huffman coding for a sample that has been compressed better, which takes matches.
 	maxHuffmanRatio = 0.5
 
@@ -55,13 +84,13 @@ func (e *Effort) Doubt() {
 }
 
 // EncodeWith is like Encode, but at zstd's default level it uses the method that e suggests, and updates e.
-func (p *CodecPool) EncodeWith(e *Effort, c Codec, dst, src []byte) ([]byte, error) {
+func (p *CodecPool) EncodeWith(e *Effort, shape PageShape, c Codec, dst, src []byte) ([]byte, error) {
 	if !p.isDefaultZstd(c) || len(src) < minEffortBytes || len(src) > zstdframe.MaxBytes {
 		return p.Encode(c, dst, src)
 	}
 
 	if e.untilTrial == 0 {
-		return p.tryMethods(e, dst, src)
+		return p.tryMethods(e, shape, dst, src)
 	}
 
 	e.untilTrial--
@@ -69,7 +98,7 @@ func (p *CodecPool) EncodeWith(e *Effort, c Codec, dst, src []byte) ([]byte, err
 	if err != nil || e.method == fullLevel {
 		return out, err
 	}
-	if math.Abs(ratioOf(out, dst, src)/e.ratio-1) <= maxRatioDrift {
+	if math.Abs(ratioOf(out, dst, src)/e.ratio-1) <= e.method.maxDrift() {
 		return out, nil
 	}
 
@@ -95,70 +124,93 @@ func (p *CodecPool) isDefaultZstd(c Codec) bool {
 }
 
 // tryMethods appends a frame with src, and chooses the method for the next pages.
-func (p *CodecPool) tryMethods(e *Effort, dst, src []byte) ([]byte, error) {
-	candidates := []zstdMethod{huffmanOnly, lowestLevel}
-	if len(src) > 2*effortSampleBytes {
+func (p *CodecPool) tryMethods(e *Effort, shape PageShape, dst, src []byte) ([]byte, error) {
+	candidates := shape.candidates()
+	if e.method.isForNumbers() { // It usually wins again.
+		candidates = slices.Insert(candidates, 0, []zstdMethod{e.method})
+	} else if len(src) > 2*effortSampleBytes {
 		// The end of a page is more typical than its start, which has the levels and the first indices into a dictionary.
-		sampled, rest, err := p.compareMethods(candidates, dst, src[len(src)-effortSampleBytes:])
+		sampled, method, err := p.compareMethods(candidates, dst, src[len(src)-effortSampleBytes:])
 		if err != nil {
 			return nil, err
 		}
-		dst, candidates = sampled[:len(dst)], rest
+		dst = sampled[:len(dst)]
 
 		// A column of a few pages could not repay a trial on a whole page, so the sample decides at first.
-		if e.interval == 0 && len(candidates) > 0 {
-			out, err := p.encodeZstdBy(candidates[0], dst, src)
+		if e.interval == 0 && method != fullLevel {
+			out, err := p.encodeZstdBy(method, dst, src)
 			if err != nil {
 				return nil, err
 			}
-			*e = Effort{method: candidates[0], interval: minTrialInterval, untilTrial: minTrialInterval, ratio: ratioOf(out, dst, src)}
+			*e = Effort{method: method, interval: minTrialInterval, untilTrial: minTrialInterval, ratio: ratioOf(out, dst, src)}
 			return out, nil
+		}
+
+		for len(candidates) > 0 && !slices.Contains(candidates[0], method) {
+			candidates = candidates[1:]
+		}
+		if shape == LongNumbers && !method.isForNumbers() { // A sample has too few values for their fractions to recur.
+			candidates = slices.Insert(candidates, 0, []zstdMethod{asFractions})
 		}
 	}
 
-	out, candidates, err := p.compareMethods(candidates, dst, src)
+	out, method, err := p.compareMethods(candidates, dst, src)
 	if err != nil {
 		return nil, err
 	}
-	*e = Effort{interval: min(max(minTrialInterval, 4*e.interval), maxTrialInterval), ratio: ratioOf(out, dst, src)}
-	if len(candidates) > 0 {
-		e.method = candidates[0]
-		e.interval = cheaperTrialInterval
+	interval := cheaperTrialInterval
+	if method == fullLevel {
+		interval = min(max(minTrialInterval, 4*e.interval), maxTrialInterval)
 	}
-	e.untilTrial = e.interval
+	*e = Effort{method: method, interval: interval, untilTrial: interval, ratio: ratioOf(out, dst, src)}
 	return out, nil
 }
 
-// compareMethods appends src at the full level. It also returns the candidates, starting with the first that is as good.
-func (p *CodecPool) compareMethods(candidates []zstdMethod, dst, src []byte) ([]byte, []zstdMethod, error) {
-	out, err := p.encodeZstd(dst, src)
-	if err != nil {
-		return nil, nil, err
+// compareMethods returns the best method of the first group of candidates that is about as good as the full level, or else
+// fullLevel. It appends the smallest frame with src that it has found.
+func (p *CodecPool) compareMethods(candidates [][]zstdMethod, dst, src []byte) (out []byte, best zstdMethod, err error) {
+	if out, err = p.encodeZstd(dst, src); err != nil {
+		return nil, best, err
 	}
+	fullSize := float64(len(out) - len(dst))
 
-	size := float64(len(out) - len(dst))
-	for i, method := range candidates {
-		if method == huffmanOnly && size < maxHuffmanRatio*float64(len(src)) {
-			continue
+	limit := maxMethodLoss * fullSize
+	for _, group := range candidates {
+		for _, method := range group {
+			if method == huffmanOnly && fullSize < maxHuffmanRatio*float64(len(src)) {
+				continue
+			}
+			both, err := p.encodeZstdBy(method, out, src)
+			if err != nil {
+				return nil, best, err
+			}
+			frame := both[len(out):]
+			out = both[:len(out)]
+
+			if float64(len(frame)) <= limit {
+				best = method
+				limit = float64(len(frame))
+			}
+			if len(frame) < len(out)-len(dst) {
+				out = append(out[:len(dst)], frame...)
+			}
 		}
-		both, err := p.encodeZstdBy(method, out, src)
-		if err != nil {
-			return nil, nil, err
-		}
-		out = both[:len(out)]
-		if float64(len(both)-len(out)) <= maxMethodLoss*size {
-			return out, candidates[i:], nil
+		if best != fullLevel {
+			break
 		}
 	}
-	return out, nil, nil
+	return out, best, nil
 }
 
-// encodeZstdBy appends a frame with src. For huffmanOnly, src must have a size that zstdframe.AppendHuffman accepts.
+// encodeZstdBy appends a frame with src, which must have a size that a zstdframe.Encoder accepts unless the method is a level.
 func (p *CodecPool) encodeZstdBy(method zstdMethod, dst, src []byte) ([]byte, error) {
 	switch method {
 	case huffmanOnly:
-		dst, _ = p.appendHuffman(dst, src, math.MaxInt)
-		return dst, nil
+		return p.appendFrame((*zstdframe.Encoder).AppendHuffman, dst, src), nil
+	case asIntegers:
+		return p.appendFrame((*zstdframe.Encoder).AppendIntegers, dst, src), nil
+	case asFractions:
+		return p.appendFrame((*zstdframe.Encoder).AppendFractions, dst, src), nil
 	case lowestLevel:
 		return encodeZstdAt(fastestLevel, &p.fastEncoders, dst, src)
 	default:

@@ -115,7 +115,7 @@ func (w *chunkWriter) compress(h *parquet.PageHeader, levels, plain []byte) (bod
 	body = append(body, levels...)
 	if h.DataV2 != nil && len(plain) == 0 { // Some codecs cannot decompress empty input.
 		h.DataV2.IsCompressed = new(false)
-	} else if body, err = w.opts.Codecs.EncodeWith(w.effortFor(h), w.opts.Codec, body, plain); err != nil {
+	} else if body, err = w.opts.Codecs.EncodeWith(w.effortFor(h), w.shapeOf(h), w.opts.Codec, body, plain); err != nil {
 		return nil, err
 	}
 	w.scratch.compressed = body
@@ -141,6 +141,14 @@ func (w *chunkWriter) effortFor(h *parquet.PageHeader) *parquet.Effort {
 	default:
 		return &w.decisions.valueEffort
 	}
+}
+
+func (w *chunkWriter) shapeOf(h *parquet.PageHeader) parquet.PageShape {
+	isPlain := h.Type == parquet.DictionaryPage || (&parquet.Page{Header: h}).Encoding() == parquet.Plain
+	if isPlain && w.desc.Width() == 8 {
+		return parquet.LongNumbers
+	}
+	return parquet.AnyBytes
 }
 
 func (w *chunkWriter) appendPage(p *parquet.Page, rows int64, summary parquet.Summary) {

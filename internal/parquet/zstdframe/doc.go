@@ -1,5 +1,6 @@
-// Package zstdframe writes the two kinds of zstd frames for which the zstd library has no option. RFC 8878 describes
-// the format.
+// Package zstdframe writes the zstd frames for which the zstd library has no option. They are ordinary frames, which
+// RFC 8878 describes.
 //
-// [Prepend] adds bytes to a frame without decoding it. [AppendHuffman] writes a frame without matches.
+// [Prepend] adds bytes to a frame without decoding it. An [Encoder] compresses pages whose structure is known, and so
+// need not search every byte for matches.
 package zstdframe

@@ -15,11 +15,12 @@ import (
 
 // flatRows selects columns that get different encodings, as expressions of the row number n. None
 // is nested, because Spark would then not use its vectorized reader. The column noise compresses so little
-// that its blocks have hardly any matches.
+// that its blocks have hardly any matches. cents and price suit the match finders for numbers.
 const flatRows = `SELECT n AS id, if(n % 11 > 0, 'c' || CAST(n % 300 AS varchar(9)), NULL) AS category,
 	'u' || CAST(n * 7919 % 45007 AS varchar(9)) AS name, if(n % 5 > 0, n % 3 = 0, NULL) AS flag, 7 AS constant,
 	CAST(NULL AS integer) AS nothing, if(n > 44000, n, NULL) AS sparse, if(n < 25000, n % 4, n) AS growing,
 	(n % 1000 - 500) / 4e0 AS score, sin(n) AS noise,
+	n * n * 7919 % 9999991 AS cents, n * n * 104729 % 9999991 / 1e2 AS price,
 	CAST(n % 90 - 45 AS decimal(9, 2)) AS amount, CAST(20 - n % 70 AS decimal(38, 10)) AS wide,
 	if(n % 7 = 0, TIMESTAMP '1969-01-01 00:00:00.000001', TIMESTAMP '2026-01-01 00:00:00.000001') AS ts `
 

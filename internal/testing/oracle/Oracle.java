@@ -34,6 +34,8 @@ public final class Oracle {
           try (JdbcCatalog catalog = localCatalog(lines[0])) {
             return deleteInPartition(catalog.loadTable(TableIdentifier.of("db", "t")), lines[1]);
           }
+        case "frame":
+          return Frames.check(lines[0], lines[1]);
         case "upserts":
           return Rewrites.run(lines[0], List.of(lines).subList(1, lines.length).toArray(String[]::new));
         case "events":

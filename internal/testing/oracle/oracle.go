@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -34,7 +35,7 @@ func Start(t *testing.T) *Java {
 		Jars: "oracle",
 		Sources: []string{
 			filepath.Join(dir, "Oracle.java"), filepath.Join(dir, "Events.java"), filepath.Join(dir, "Changes.java"), filepath.Join(dir, "Rewrites.java"),
-			filepath.Join(dir, "../interop/engines/Commands.java"),
+			filepath.Join(dir, "Frames.java"), filepath.Join(dir, "../interop/engines/Commands.java"),
 		},
 	})
 	server.Start(t)
@@ -111,6 +112,18 @@ func (j *Java) callInLake(t *testing.T, command string, lake *testenv.Lake, name
 		"s3.access-key-id="+lake.AccessKey, "s3.secret-access-key="+lake.SecretKey)
 	require.NoError(t, err)
 	return out
+}
+
+// CheckFrame returns an error unless libzstd and aircompressor, which Trino uses, both decode a zstd frame to content.
+func (j *Java) CheckFrame(t *testing.T, frame, content []byte) error {
+	t.Helper()
+	dir := t.TempDir()
+	defer func() { require.NoError(t, os.RemoveAll(dir)) }() // A test checks many frames.
+
+	framePath, contentPath := filepath.Join(dir, "frame"), filepath.Join(dir, "content")
+	require.NoError(t, errors.Join(os.WriteFile(framePath, frame, 0o600), os.WriteFile(contentPath, content, 0o600)))
+	_, err := j.call(t, "frame", framePath, contentPath)
+	return err
 }
 
 func sortedLines(text string) []string {
