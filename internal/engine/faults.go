@@ -14,6 +14,9 @@ type Faults struct {
 	// BeforeRowGroup receives the input row groups that are about to be spliced into one or added to a sort, and
 	// returns the row groups to use instead.
 	BeforeRowGroup func([]splice.RowGroup) []splice.RowGroup
+	// AfterHandover receives the decompressed pages of a chunk once package audit has hashed them, and returns those that
+	// the writer gets.
+	AfterHandover func(column.Contents) column.Contents
 	// BeforeSortedBatch receives the sorted rows of each output row group, and returns the rows to write instead. It
 	// must not modify its argument.
 	BeforeSortedBatch func(*splice.Batch) *splice.Batch

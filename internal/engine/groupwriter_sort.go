@@ -66,19 +66,11 @@ func (w *groupWriter) fillSorter(ctx context.Context, sorter *splice.Sorter, row
 	addPending := func() error {
 		w.share.grow()
 		p := w.takePending()
-		defer w.share.inputs.Release(p.cost)
-
-		// A sort moves no pages, so the inputs can be hashed while the sorter decodes them. Its error takes precedence.
-		hashing, stopHashing := context.WithCancel(ctx)
-		defer stopHashing()
-		hashed := make(chan error, 1)
-		go func() { hashed <- w.reader.hasher.addLoaded(hashing, p.complete, nil) }()
-
-		err := sorter.Add(ctx, p.rowGroups)
-		if err != nil {
-			stopHashing()
+		if err := sorter.Add(ctx, p.rowGroups); err != nil {
+			return err
 		}
-		return cmp.Or(err, <-hashed)
+		w.hashInputs(ctx, p.complete, nil, p.cost)
+		return nil
 	}
 	for rg := range rowGroups {
 		w.pending.add(rg.RowGroup)

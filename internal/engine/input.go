@@ -46,6 +46,7 @@ type inputRowGroup struct {
 	cost int64
 	// loadedHash is the hash of the loaded bytes before the writer has seen them.
 	loadedHash uint64
+	handover   *handover // set once the row group is loaded
 }
 
 // inputFile is an input file that stays open until it has been downloaded whole, or until its last row group has been
@@ -333,7 +334,12 @@ func (r *inputReader) load(ctx context.Context, rg *inputRowGroup) (err error) {
 		return err
 	}
 	rg.loadedHash = hashLoaded(rg.RowGroup)
-	return rg.CheckConstants(r.files.Options)
+	if err := rg.CheckConstants(r.files.Options); err != nil {
+		return err
+	}
+	rg.handover = &handover{hasher: r.hasher, rowGroup: rg.RowGroup, input: rg.input}
+	rg.OpenContents = rg.handover.open
+	return nil
 }
 
 // checkFits returns a rowGroupSizeError if loading any of rowGroups would take more memory than limits.input.

@@ -38,11 +38,12 @@ type inputSum struct {
 }
 
 // inputHasher computes the inputSum of one attempt to rewrite a group. It decodes the bytes that the inputReader has
-// downloaded with package audit, so it shares those bytes with the writer, but no decoding. It is safe for concurrent
+// downloaded with package audit, so it shares only those bytes and their decompression with the writer. It is safe for concurrent
 // use.
 type inputHasher struct {
 	auditor auditor
 	share   *resourceShare
+	faults  Faults
 	rows    map[string]inputRows // by path
 	// readsSources makes the hasher download the sources of the row groups that the object store copies. Otherwise
 	// those row groups are read only in the outputs.
@@ -93,7 +94,7 @@ func (r inputRows) describe(e audit.Entry) audit.Entry {
 // has confirmed.
 func newInputHasher(w *groupWriter, a auditor, deleted map[string]*deletefile.Bitmap) *inputHasher {
 	h := &inputHasher{
-		auditor: a.forGroup(w.group), share: w.share, readsSources: w.rewriter.opts.Verify, hashed: make(map[rowGroupID]bool),
+		auditor: a.forGroup(w.group), share: w.share, faults: w.rewriter.faults, readsSources: w.rewriter.opts.Verify, hashed: make(map[rowGroupID]bool),
 		rows: numberRows(w.group.Files, deleted, !w.isSorted() || w.permutation != nil),
 	}
 	if !w.isSorted() {
@@ -157,14 +158,14 @@ func (h *inputHasher) addLoaded(ctx context.Context, rowGroups []inputRowGroup, 
 			return fmt.Errorf("%w: the bytes of %s changed in memory during the rewrite", outcome.ErrIntegrity, rg.File.Path)
 		}
 
-		claims := audit.RowGroup{
+		hashed, release := rg.handover.end()
+		defer release()
+		return h.add(ctx, rg, audit.RowGroup{
+			Loaded:     loadedExtents(rg.RowGroup),
+			Handover:   hashed,
 			IsMoved:    func(body []byte) bool { return has(addressOf(body)) },
 			BecamePage: func(dictionary []byte) bool { return has(endingOf(dictionary)) },
-		}
-		for offset, data := range rg.Loaded() {
-			claims.Loaded = append(claims.Loaded, audit.Extent{Offset: offset, Data: data})
-		}
-		return h.add(ctx, rg, claims)
+		})
 	})
 }
 

@@ -36,6 +36,8 @@ const (
 	// aheadDivisor limits the memory for reading ahead to a sixth of what a group has left after its largest input row
 	// group.
 	aheadDivisor = 6
+	// sortHashesDivisor gives the most of a sort's memory that is set aside for the hashes of its pending inputs.
+	sortHashesDivisor = 64
 	// minWorkBytes is the least memory that a large input row group must leave for assembling an output row group, or
 	// for sorting.
 	minWorkBytes = 8 << 20
@@ -60,6 +62,7 @@ type groupMemory struct {
 	ahead int64 // for input files that are opened before their rows are needed
 	// fragments is the memory for small output row groups that are buffered to be merged with each other.
 	fragments int64
+	hashes    int64 // for the hashes of input rows that are not written yet
 	input     int64 // the largest input row group that can be loaded
 	output    int64 // for the inputs of the output row group being assembled
 	page      int64 // the largest input page that can be decoded, by its size in memory
@@ -137,8 +140,9 @@ func (r *Rewriter) withNeededMemory(err error) error {
 //	input    (216 - 24) / 3 = 64   36
 //	ahead    24                    24 + 2 * 4 = 32
 //	reader   216 - 64 = 152        36 + 32 = 68
-//	sort     0                     350 - 68 - 2 * 8 = 266
-//	output   (216 - 24) / 3 = 64   266 + 68 = 334
+//	sort     0                     350 - 68 - 2 * 8 - 4 = 262
+//	hashes   0                     266 / 64 = 4
+//	output   (216 - 24) / 3 = 64   262 + 4 + 68 = 334
 //
 // Bin-packing reserves three row groups of the table's limit, 64 MiB, and fetchReserveBytes. resourceShare.grow then
 // adds a part of the rest of the share, if that is free. A sort reserves the whole share. Its third and fourth worker
@@ -182,6 +186,8 @@ func (r *Rewriter) reserveGroupMemory(
 		m.reader = m.input + m.ahead
 		m.sort = rest - m.ahead - moreWorkers*sortWorkerBytes
 		m.output = m.sort + m.reader // The inputs are gone by then.
+		m.hashes = min(m.sort/sortHashesDivisor, m.reader)
+		m.sort -= m.hashes
 		return m, release, nil
 	}
 

@@ -88,6 +88,8 @@ type resourceShare struct {
 	inputs *parallel.Semaphore
 	// pages limits the bytes that the workers use together for pages that are larger than usual.
 	pages *parallel.Semaphore
+	// hashes limits the bytes for the hashes of input rows that are not written yet; see handover.
+	hashes *parallel.Semaphore
 	// extra is the memory in bytes that the group has gained beyond base, without the garbage collector's headroom.
 	extra int64
 }
@@ -98,14 +100,15 @@ func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
 	s := &resourceShare{
 		rewriter: r, base: base, workers: parallel.NewSemaphore(int64(base.workers)),
 		inputs: parallel.NewSemaphore(base.reader), pages: parallel.NewSemaphore(column.PageCopies * base.page),
+		hashes: parallel.NewSemaphore(base.hashes),
 	}
 	s.grow()
 	return s
 }
 
 // grow gives the group more memory and workers if an equal division among the running groups allows more than it has,
-// as after other groups have finished. Half of the new memory is for loaded inputs, and half for row groups being
-// built. grow never waits: it does nothing if the memory is not free, or if another group is waiting for memory.
+// as after other groups have finished. Half of the new memory is for row groups being built, a third for loaded inputs,
+// and a sixth for their hashes. grow never waits: it does nothing if the memory is not free, or if another group is waiting for memory.
 func (s *resourceShare) grow() {
 	p := s.rewriter.parallelismFor(s.base.total)
 	if p.queueBytes <= s.extra {
@@ -115,7 +118,8 @@ func (s *resourceShare) grow() {
 		return
 	}
 
-	s.inputs.Grow((p.queueBytes - s.extra) / 2)
+	s.inputs.Grow((p.queueBytes - s.extra) / 3)
+	s.hashes.Grow((p.queueBytes - s.extra) / 6)
 	s.extra = p.queueBytes
 	s.workers.Grow(max(0, p.workers-s.workers.Size()))
 	s.pages.Grow(max(0, p.workerBytes-s.pages.Size()))

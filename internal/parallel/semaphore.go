@@ -39,5 +39,8 @@ func (s *Semaphore) Acquire(ctx context.Context, n int64) error {
 	return nil
 }
 
+// TryAcquire is like Acquire, but never waits. It reports whether it has succeeded.
+func (s *Semaphore) TryAcquire(n int64) bool { return s.weighted.TryAcquire(n) }
+
 // Release releases a weight of n.
 func (s *Semaphore) Release(n int64) { s.weighted.Release(n) }

@@ -69,6 +69,8 @@ type Page struct {
 	Header *PageHeader
 	Raw    []byte // header and body
 	Body   []byte // as stored
+	// Content, if not nil, is the output of the codec for Body, without the levels of a v2 page. Decompress then uses it.
+	Content []byte
 }
 
 // IsV2 reports whether p is a v2 data page.
@@ -277,6 +279,10 @@ func (p *Page) Decompress(c Codec, pool *CodecPool, buf []byte) (levels, plain, 
 	size := int(p.Header.Uncompressed) - len(levels)
 	if d != nil && (d.IsUncompressed() || (size == 0 && len(body) == 0)) {
 		c = Uncompressed
+	}
+
+	if c != Uncompressed && p.Content != nil && len(p.Content) == size {
+		return levels, p.Content, buf, nil
 	}
 
 	if plain, err = pool.Decode(c, buf, body, size); err != nil {

@@ -7,7 +7,8 @@
 //
 // A verifier that shares a reader with the writer agrees with its bugs. This package therefore must not
 // import package parquet or its subpackages. It decodes with parquet-go, and repeats the rules for
-// matching columns, converting types and filling in missing columns on purpose.
+// matching columns, converting types and filling in missing columns on purpose. The writer gets only the output of
+// a codec from it; see [Handover].
 //
 // File contents are untrusted. Sizes are validated before memory is allocated.
 package audit

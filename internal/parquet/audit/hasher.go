@@ -32,6 +32,8 @@ type RowGroup struct {
 	CopiedFrom string
 	// Reserve, if not nil, replaces the functions of Options.
 	Reserve Reserve
+	// Handover, if not nil, has hashed some chunks already. It cannot be used afterward.
+	Handover *Handover
 }
 
 // NewHasher returns a Hasher for the fields of Options.Schema.
@@ -57,13 +59,20 @@ func (h *Hasher) Sum(ctx context.Context, rg RowGroup) (sum Checksum, err error)
 		return sum, corruptf("row group %d has no rows", rg.Index)
 	}
 
-	rows := *h.rows
+	rows := rg.Handover.take()
+	if rows == nil {
+		if rows, _, err = h.rows.forRowGroup(&f, group); err != nil {
+			return sum, fmt.Errorf("row group %d: %w", rg.Index, err)
+		}
+	}
+	defer rows.release()
+
 	rows.emit = func(_ int, first int64, lanes [][]uint64) error {
 		part, err := rows.entry.sumRows(first, lanes[0])
 		sum.Add(part)
 		return err
 	}
-	if err := f.scanRowGroup(ctx, group, rowGroupScan{hasher: &rows, claims: rg}); err != nil {
+	if err := f.hashRowGroup(ctx, group, rows, rg); err != nil {
 		return sum, fmt.Errorf("row group %d: %w", rg.Index, err)
 	}
 	return sum, nil

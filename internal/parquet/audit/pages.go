@@ -121,6 +121,9 @@ type chunkReader struct {
 	pageBytes, dictionaryData []byte
 	pageValues, entries       valueDecoder
 	summarizer                summarizer
+
+	content     []byte   // the codec's output for the current page
+	spareHashes []uint64 // see HandedChunk
 }
 
 // pageStreams holds the positions in a page that is being decoded.
@@ -288,7 +291,7 @@ func (r *chunkReader) close() {
 	}
 
 	const maxRetainedBytes = 8 << 20
-	retained := cap(r.pageBytes) + cap(r.dictionaryData) + cap(r.pageValues.buffer) +
+	retained := cap(r.pageBytes) + cap(r.dictionaryData) + cap(r.pageValues.buffer) + 8*cap(r.spareHashes) +
 		entryBytes*max(cap(r.pageValues.lengths), cap(r.page.def), cap(r.page.indices), cap(r.pageValues.values.converted), cap(r.entries.values.converted), cap(r.summarizer.counting))
 	if retained <= maxRetainedBytes {
 		r.chunk = nil
@@ -297,6 +300,7 @@ func (r *chunkReader) close() {
 		r.dictionaryHash = 0
 		r.dictionary = nil
 		r.skips = nil
+		r.content = nil
 		r.releases = nil
 		r.decoded = 0
 		r.rows = 0
@@ -511,6 +515,7 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 			codec = format.Uncompressed
 		}
 		encoded, err = decompress(codec, encoded, size-repSize-defSize, &r.pageBytes)
+		r.content = encoded
 		return rep, def, encoded, err
 	}
 
@@ -519,6 +524,7 @@ func (r *chunkReader) splitSections(p *storedPage) (rep, def, encoded []byte, er
 		return nil, nil, nil, unsupportedf("deprecated level encoding")
 	}
 	encoded, err = decompress(r.codec, p.body, size, &r.pageBytes)
+	r.content = encoded
 	if err == nil && r.leaf.rep > 0 {
 		rep, encoded, err = cutPrefixed(encoded)
 	}

@@ -5,31 +5,20 @@ import (
 	"slices"
 )
 
-// rowGroupScan describes one pass over the chunks of a row group.
-type rowGroupScan struct {
-	hasher *rowHasher // may be nil
-	check  *fileCheck // may be nil
-	claims RowGroup   // of a rewrite about its input
-}
-
 // scan decodes each chunk that hasher or check needs, once. Either may be nil.
 func (f *File) scan(ctx context.Context, hasher *rowHasher, check *fileCheck) error {
 	return f.forEachRowGroup(ctx, func(ctx context.Context, f *File, group int) error {
-		return f.scanRowGroup(ctx, group, rowGroupScan{hasher: hasher, check: check})
+		rows, release, err := hasher.forRowGroup(f, group)
+		if err != nil {
+			return err
+		}
+		defer release()
+
+		if check != nil {
+			return check.checkRowGroup(ctx, f, group, rows)
+		}
+		return f.hashRowGroup(ctx, group, rows, RowGroup{})
 	})
-}
-
-func (f *File) scanRowGroup(ctx context.Context, group int, s rowGroupScan) error {
-	hasher, release, err := s.hasher.forRowGroup(f, group)
-	if err != nil {
-		return err
-	}
-	defer release()
-
-	if s.check != nil {
-		return s.check.checkRowGroup(ctx, f, group, hasher)
-	}
-	return f.hashRowGroup(ctx, group, hasher, s.claims)
 }
 
 // hashRowGroup passes the pages of a row group to hasher, except for those that a rewrite claims to be unchanged.

@@ -48,7 +48,11 @@ func (v *Vector) Append(in Input, o Options, maxBytes int64) error {
 func (v *Vector) AppendAll(ctx context.Context, inputs []Input, o Options, workers int, room *atomic.Int64) error {
 	var runs []pageRun
 	for _, in := range inputs {
-		runs = appendRuns(runs, in)
+		if workers == 1 {
+			runs = append(runs, in.allPages())
+		} else {
+			runs = appendRuns(runs, in)
+		}
 	}
 
 	// A large page counts as several.

@@ -82,6 +82,10 @@ func (p *movePlan) execute(desc parquet.ColumnDescriptor, inputs []Input, decisi
 	}
 
 	for i, in := range inputs {
+		// Most trials fail at their first rows. The pages are then moved, and need not be decompressed for anyone.
+		if p.isTrial && chunk.out.Rows == 0 {
+			in.OpenContents = nil
+		}
 		if err := b.add(in, p.pages[i]); err != nil {
 			return nil, in.annotate(err)
 		}
@@ -243,7 +247,7 @@ func (b *builder) add(in Input, moved []bool) error {
 		}
 
 		var summary parquet.Summary
-		err := decoder.decodePage(n, func(page *Vector) error {
+		err := decoder.decodePage(in.Source.Chunk.Pages[n], rows, func(page *Vector) error {
 			if moved[n] {
 				summary = parquet.MergeSummaries(b.desc, summary, b.encoder.summarize(page))
 				return nil

@@ -20,6 +20,8 @@ type decoder struct {
 	in     Input
 	codecs *parquet.CodecPool
 
+	contents   Contents     // nil unless decodeRun has opened them
+	stored     parquet.Page // the data page that is being read
 	reader     pageReader
 	page       Vector // the current batch of the reader's page
 	dictionary *pool  // nil until a page needs it
@@ -51,6 +53,7 @@ func (d *decoder) start(desc parquet.ColumnDescriptor, in Input, o Options) {
 // release drops all references to the input.
 func (d *decoder) release() {
 	d.in = Input{}
+	d.stored = parquet.Page{}
 	d.reader = pageReader{}
 	d.page.dictionary = nil
 	d.pageValues.stored.data, d.dictionaryValues.stored.data = nil, nil
@@ -69,15 +72,33 @@ func (d *decoder) decodeRun(desc parquet.ColumnDescriptor, run pageRun, o Option
 		return d.generateMissing(visit)
 	}
 
+	if in.OpenContents != nil && run.from == 0 && run.to == len(in.Source.pageRows) {
+		d.contents = in.OpenContents()
+		defer d.closeContents()
+	}
+
 	for n := run.from; n < run.to; n++ {
-		if rows := in.Source.pageRows[n]; in.Rows.count(rows.from, rows.to) == 0 {
+		page := in.Source.Chunk.Pages[n]
+		if d.contents != nil {
+			stored, content := d.contents.Next()
+			page = withContent(page, stored, content)
+		}
+		rows := in.Source.pageRows[n]
+		if in.Rows.count(rows.from, rows.to) == 0 {
 			continue
 		}
-		if err := d.decodePage(n, visit); err != nil {
+		if err := d.decodePage(page, rows, visit); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (d *decoder) closeContents() {
+	if d.contents != nil {
+		d.contents.Close()
+		d.contents = nil
+	}
 }
 
 // generateMissing produces the rows of a column that the file lacks. All levels are 0, which makes
@@ -124,11 +145,11 @@ func (d *decoder) openPage(p *parquet.Page, rows rowRange) error {
 	return err
 }
 
-// decodePage calls visit with the selected rows of data page n, a batch at a time. A batch ends within a row only where
-// the page does.
-func (d *decoder) decodePage(n int, visit func(*Vector) error) error {
-	rows := d.in.Source.pageRows[n]
-	if err := d.openPage(&d.in.Source.Chunk.Pages[n], rows); err != nil {
+// decodePage calls visit with the selected rows of a data page that has the given rows, a batch at a time. A batch ends
+// within a row only where the page does.
+func (d *decoder) decodePage(p parquet.Page, rows rowRange, visit func(*Vector) error) error {
+	d.stored = p
+	if err := d.openPage(&d.stored, rows); err != nil {
 		return err
 	}
 	if !d.reader.hasNext() {
@@ -336,8 +357,15 @@ func (d *decoder) loadDictionary() (err error) {
 	}
 
 	chunk := d.in.Source.Chunk
+	page := *chunk.Dictionary
+	if d.contents != nil {
+		var stored []byte
+		stored, d.dictionaryBytes = d.contents.AppendDictionary(d.dictionaryBytes[:0])
+		page = withContent(page, stored, d.dictionaryBytes)
+	}
+
 	var plain []byte
-	if _, plain, d.dictionaryBytes, err = chunk.Dictionary.Decompress(chunk.Codec, d.codecs, d.dictionaryBytes); err != nil {
+	if _, plain, d.dictionaryBytes, err = page.Decompress(chunk.Codec, d.codecs, d.dictionaryBytes); err != nil {
 		return err
 	}
 	d.dictionaryValues.stored.reset(d.in.Source.desc)

@@ -18,6 +18,8 @@ type Input struct {
 	Rows   Selection
 	// Transform is nil if the pages are valid in the output as they are.
 	Transform *Transform
+	// OpenContents, if not nil, is called before all pages of Source are decoded. It may return nil.
+	OpenContents func() Contents
 
 	// Summary holds the statistics of the entire chunk. If it is unknown, they are computed. It must
 	// be unknown if the chunk may have NaNs.

@@ -28,6 +28,8 @@ const minCachedChunkBytes = 8 << 10
 type RowGroup struct {
 	File  *File
 	Index int
+	// OpenContents, if not nil, is the column.Input.OpenContents of a leaf column. It is not used for a part of the row group.
+	OpenContents func(leaf int) column.Contents
 
 	loaded  []extent     // set by Load
 	sources []lazySource // by leaf column; set by Load
@@ -209,6 +211,10 @@ func (rg RowGroup) input(c schema.Column, origin schema.Origin, o column.Options
 	}
 	if in.Source, err = rg.source(origin.Source, o); err != nil {
 		return in, err
+	}
+
+	if open := rg.OpenContents; open != nil && rg.StoredRows() == rg.metadata().NumRows {
+		in.OpenContents = func() column.Contents { return open(origin.Source) }
 	}
 
 	if in.Transform == nil && rg.isComplete() && (!needsNaNCount(c) || rg.hasNoNaNs(c)) {
