@@ -182,6 +182,20 @@ var rewriteGuards = []guard{
 		test:        "TestVerify_DetectsChangedInputBuffer",
 	},
 	{
+		name:        "a writer uses a page that was handed over only in its own place",
+		file:        "internal/parquet/column/contents.go",
+		snippet:     "len(stored) == len(p.Body) && &stored[0] == &p.Body[0] {",
+		replacement: "len(p.Body) > 0 {",
+		test:        "TestHandover_WriterDecompressesWhatItCannotUse",
+	},
+	{
+		name:        "a writer cannot change a dictionary that later pages are hashed by",
+		file:        "internal/parquet/audit/handover.go",
+		snippet:     "append(dst, c.reader.dictionaryData[:page.UncompressedPageSize]...)",
+		replacement: "c.reader.dictionaryData[:page.UncompressedPageSize]",
+		test:        "TestHandover_DetectsAChangedPage",
+	},
+	{
 		name:        "a moved page has the bytes of the input's page",
 		file:        "internal/parquet/audit/unchanged.go",
 		snippet:     "found && (digest == p.digest(c) ||",
