@@ -16,7 +16,6 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/store/tableio"
 	"compactor/internal/testing/localtable"
-	"compactor/internal/testing/rewritetest"
 )
 
 // changedContents applies change to the content of each page that it passes on.
@@ -40,14 +39,6 @@ func changingContents(change func(content []byte) []byte) Faults {
 	return Faults{AfterHandover: func(c column.Contents) column.Contents { return changedContents{c, change} }}
 }
 
-func (e *fixture) addCell(cell rewritetest.Cell, rows []string) {
-	schema, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
-	require.NoError(e.T, err)
-	raw, err := rewritetest.WriteCell(cell, array.NewRecordBatch(schema, localtable.BatchJSON(e.T, e.Load(), rows...).Columns(), int64(len(rows))))
-	require.NoError(e.T, err)
-	e.addRawFile(raw, int64(len(rows)))
-}
-
 // forEachHandover runs test on compressed tables with both page versions and both encodings, sorted or not.
 func forEachHandover(t *testing.T, test func(t *testing.T, rewrite func(Faults) error)) {
 	for _, version := range []string{"v1", "v2"} {
@@ -55,12 +46,14 @@ func forEachHandover(t *testing.T, test func(t *testing.T, rewrite func(Faults) 
 			for _, order := range []string{"", "s desc"} {
 				t.Run(fmt.Sprintf("%s/%s/order=%s", version, encoding, order), func(t *testing.T) {
 					e := newFixture(t, localtable.IDStringSchema, *iceberg.UnpartitionedSpec, nil)
+					schema, err := table.SchemaToArrowSchemaWithOptions(e.Load().Schema(), table.ArrowSchemaOptions{IncludeFieldIDs: true})
+					require.NoError(t, err)
 					for file := range 5 {
 						var rows []string
 						for id := 100 * file; id < 100*(file+1); id++ {
 							rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"row %d"}`, id, id))
 						}
-						e.addCell(rewritetest.Cell{Version: version, Encoding: encoding, Codec: "zstd"}, rows)
+						e.addCell(version, encoding, array.NewRecordBatch(schema, localtable.BatchJSON(t, e.Load(), rows...).Columns(), 100))
 					}
 					e.DeleteByColumn(1, `{"id":3}`)
 					tbl, planned := e.Load(), e.plan(planner.Options{SortBy: order})
