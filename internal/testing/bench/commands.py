@@ -121,6 +121,16 @@ def ttl(run: Run) -> None:
     expect("data files", run.source.count_files(), run.count // 2)
 
 
+def undo(run: Run) -> None:
+    """Drops all partitions, and gets their rows back."""
+    config = run.source.directory / "ttl.yaml"
+    config.write_text("tables: [{match: db.t, ttl: {column: part, older_than: 30d, allow_empty: true}}]")
+    run.step(f"ttl --config {config}")
+    expect("data files", run.source.count_files(), 0)
+    run.step("ttl --undo")
+    rows.check(run.source, rows.query(run.count, 10, lakes.FIRST_DAY), 10)
+
+
 def expire(run: Run) -> None:
     run.maintain("expire", "--use-trash=false")
     expect("snapshots", len(run.source.metadata()["snapshots"]), 1)
@@ -263,9 +273,9 @@ def duckdb_positions(run: Run) -> None:
     expect("deleted rows", run.duckdb(query), run.count // 100)
 
 
-def compact_alone(run: Run) -> None:
+def compact_alone(run: Run, first_partition: int = 0) -> None:
     run.step("compact")
-    rows.check(run.source, rows.query(run.count, 10), 10)
+    rows.check(run.source, rows.query(run.count, 10, first_partition), 10)
 
 
 def rclone_list(run: Run) -> None:
@@ -321,6 +331,8 @@ JOBS = {
     "dry-run": Job("`run --dry-run`", lakes.FILES, dry_run, JAVA),
     "manifests": Job("`manifests`", lakes.FILES, manifests, Peer("iceberg-go", "iceberg-go", manifests)),
     "ttl": Job("`ttl` of half the partitions", lakes.DAYS, ttl, Peer("floor", "`inspect`", inspect)),
+    "undo": Job("`ttl --undo`", lakes.DATED_ROWS, undo, Peer(
+        "floor", "Floor: `compact`", functools.partial(compact_alone, first_partition=lakes.FIRST_DAY))),
     "orphans": Job("`orphans --grace-period 0`", lakes.FILES, orphans, Peer("iceberg-go", "iceberg-go", orphans)),
     "check": Job("`check`", lakes.FILES, check, LISTING),
     "repair": Job("`repair` of a missing file", lakes.FILES, repair, LISTING),

@@ -21,6 +21,7 @@ GENERATED_JOBS = {
     "pyiceberg": Job("PyIceberg's TPC-H", "pyiceberg"),
     "spark": Job("Java's TPC-H", "spark"),
     "duckdb": Job("DuckDB's TPC-H", "duckdb-inserts"),
+    "snappy": Job("PyIceberg's TPC-H, in Snappy", "snappy"),
     "tiny": Job("Tiny files", "tiny"),
     "hour": Job("One hour's files", "hour"),
     "partitions": Job("100 partitions of 6 files", "partitions"),

@@ -16,6 +16,7 @@ MERGE_COUNT = 100  # The default of commit.manifest.min-count-to-merge.
 FILE_SIZE = 4 << 20  # of files that only the metadata has
 ROWS_PER_FILE = 10_000
 TINY_FILE_ROWS = 50
+FIRST_DAY = 20200101  # of dated_rows
 
 
 @dataclasses.dataclass
@@ -99,11 +100,16 @@ def many_snapshots(source: harness.Input, count: int) -> None:
     table.register(source)
 
 
-def many_rows(source: harness.Input, count: int) -> None:
+def many_rows(source: harness.Input, count: int, first_partition: int = 0) -> None:
     """Writes rows in ten partitions."""
     table = synthetic.Table(source.directory / "t")
-    table.commit(manifests(table, table.parquet_files(rows.query(count, 10), ROWS_PER_FILE)))
+    table.commit(manifests(table, table.parquet_files(rows.query(count, 10, first_partition), ROWS_PER_FILE)))
     table.register(source)
+
+
+def dated_rows(source: harness.Input, count: int) -> None:
+    """Is like many_rows, but the partitions spell ten past days."""
+    many_rows(source, count, FIRST_DAY)
 
 
 def deleted_keys(source: harness.Input, count: int) -> None:
@@ -176,6 +182,7 @@ POSITION_DELETES = Lake(position_deletes, 40_000, "{:,} files, each with a posit
 EQUALITY_DELETES = Lake(equality_deletes, 10_000, "{:,} data files and as many equality delete files")
 SNAPSHOTS = Lake(many_snapshots, 2000, "{:,} snapshots")
 ROWS = Lake(many_rows, 5_000_000, "{:,} rows")
+DATED_ROWS = Lake(dated_rows, 5_000_000, "{:,} rows")
 DELETED_KEYS = Lake(deleted_keys, 10_000_000, "{:,} rows, 1% deleted by key")
 TABLES = Lake(many_tables, 100, "{:,} tables", is_on_s3=True)
 FEW_TABLES = Lake(many_tables, 30, "{:,} tables", is_on_s3=True)

@@ -11,9 +11,9 @@ COLUMNS = {"part": "int", "id": "long", "amount": "double", "name": "string"}
 duckdb.execute("SET enable_progress_bar = false")
 
 
-def query(count, partitions):
+def query(count, partitions, first_partition=0):
     """Returns the SQL for rows with consecutive IDs, ordered by partition."""
-    return f"""SELECT (id * {partitions} // {count})::INT AS part, id, (id * 2654435761 % 1000003 / 100)::DOUBLE AS amount,
+    return f"""SELECT ({first_partition} + id * {partitions} // {count})::INT AS part, id, (id * 2654435761 % 1000003 / 100)::DOUBLE AS amount,
         'user-' || id * 40503 % 99991 AS name FROM range({count}) t(id)"""
 
 

@@ -26,6 +26,7 @@ import spark
 import text
 
 ROOT = Path(os.environ["BENCH_DIR"]).resolve() / "tpch"
+CODEC_PROPERTY = "write.parquet.compression-codec"
 
 # A third of TPC-H's customers have no orders, so the last two columns are often null.
 NESTED = """
@@ -105,6 +106,7 @@ class Input:
         self.catalog = ROOT / f"{name}.db"
         self.fingerprint = json.loads((ROOT / f"{name}.json").read_text())
         self.metadata = metadata_file(self.catalog)
+        self.codec = StaticTable.from_metadata(self.metadata).properties[CODEC_PROPERTY]
         self.files = data_files(self.metadata)
         self.size = sum(map(os.path.getsize, self.files))
 
@@ -119,6 +121,8 @@ def generate(name, kind, scale):
         match kind:
             case "pyiceberg":
                 write_with_pyiceberg(db, name, "FROM lineitem", 30_000)
+            case "snappy":
+                write_with_pyiceberg(db, name, "FROM lineitem", 30_000, codec="snappy")
             case "tiny":
                 write_with_pyiceberg(db, name, f"FROM lineitem LIMIT {round(TINY_ROWS * scale)}", 1_500)
             case "partitions":
@@ -208,19 +212,19 @@ def publish(name, metadata, expected):
     (ROOT / f"{name}.json").write_text(json.dumps(expected))
 
 
-def create_empty(db, name, query):
+def create_empty(db, name, query, codec="zstd"):
     """Returns a PyIceberg table with the columns of the query."""
     catalog = open_catalog(":memory:")
     catalog.create_namespace("db")
 
     # Iceberg Java sets this property on new tables. Without it, Spark would write gzip and the other tools zstd.
-    properties = {"write.parquet.compression-codec": "zstd"}
+    properties = {CODEC_PROPERTY: codec}
     schema = db.sql(query).limit(0).to_arrow_table().schema
     return catalog.create_table("db.t", schema, location=f"file://{ROOT / name}", properties=properties)
 
 
-def write_with_pyiceberg(db, name, query, rows_per_file, partition_by=None):
-    table = create_empty(db, name, query)
+def write_with_pyiceberg(db, name, query, rows_per_file, partition_by=None, codec="zstd"):
+    table = create_empty(db, name, query, codec)
     if partition_by:
         table.update_spec().add_identity(partition_by).commit()
 

@@ -132,7 +132,7 @@ def run_merger(table, sort_column, scratch):
     file_list, output = Path(scratch, "files"), f"{scratch}/output.parquet"
     file_list.write_text("\n".join(table.files))
     order = [sort_column] if sort_column else []
-    result, times = measure([sys.executable, harness.HERE / "merge.py", file_list, output, *order], scratch)
+    result, times = measure([sys.executable, harness.HERE / "merge.py", file_list, output, table.codec, *order], scratch)
     result.cpu, result.wall = map(float, times.split())
     result.files = [output]
     return result
@@ -147,8 +147,8 @@ def check(table, sort_column, files, sorts_whole_files):
     if fingerprint != table.fingerprint:
         raise harness.WrongResult(f"the rows have the fingerprint {fingerprint}, expected {table.fingerprint}")
     for file in files:
-        if (codec := pyarrow.parquet.read_metadata(file).row_group(0).column(0).compression) != "ZSTD":
-            raise harness.WrongResult(f"{file} has the codec {codec}, expected ZSTD; delete the cached input {table.directory}.json")
+        if (codec := pyarrow.parquet.read_metadata(file).row_group(0).column(0).compression) != table.codec.upper():
+            raise harness.WrongResult(f"{file} has the codec {codec}, expected {table.codec}")
 
     if sort_column:
         for file in files:
