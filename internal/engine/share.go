@@ -107,8 +107,9 @@ func (r *Rewriter) newResourceShare(base groupMemory) *resourceShare {
 }
 
 // grow gives the group more memory and workers if an equal division among the running groups allows more than it has,
-// as after other groups have finished. Half of the new memory is for row groups being built, a third for loaded inputs,
-// and a sixth for their hashes. grow never waits: it does nothing if the memory is not free, or if another group is waiting for memory.
+// as after other groups have finished. Half of the new memory is for row groups being built, an eighth for the hashes of
+// loaded inputs, and the rest for those inputs. grow never waits: it does nothing if the memory is not free, or if another group
+// is waiting for memory.
 func (s *resourceShare) grow() {
 	p := s.rewriter.parallelismFor(s.base.total)
 	if p.queueBytes <= s.extra {
@@ -118,8 +119,9 @@ func (s *resourceShare) grow() {
 		return
 	}
 
-	s.inputs.Grow((p.queueBytes - s.extra) / 3)
-	s.hashes.Grow((p.queueBytes - s.extra) / 6)
+	gained := p.queueBytes - s.extra
+	s.hashes.Grow(gained / 8)
+	s.inputs.Grow(gained/2 - gained/8)
 	s.extra = p.queueBytes
 	s.workers.Grow(max(0, p.workers-s.workers.Size()))
 	s.pages.Grow(max(0, p.workerBytes-s.pages.Size()))
