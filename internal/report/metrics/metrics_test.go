@@ -258,7 +258,7 @@ func TestAlertRules_UseDefinedMetrics(t *testing.T) {
 			require.Contains(t, labels[used[0][1]], u[1], r.Alert)
 		}
 	}
-	require.Len(t, seen, 16)
+	require.Len(t, seen, 17)
 }
 
 func TestPublish_DeferringAllWorkIsNoSuccess(t *testing.T) {

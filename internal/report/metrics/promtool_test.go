@@ -187,7 +187,7 @@ func TestDashboard_QueriesReturnData(t *testing.T) {
 	}
 
 	var series []map[string]string
-	for line := range strings.Lines(sampleTextfile(t) + "compactor_table_exit_code{table=\"a.bad\"} 4\n") {
+	for line := range strings.Lines(sampleTextfile(t) + "compactor_table_exit_code{table=\"a.bad\"} 4\ncompactor_table_overdue{table=\"a.old\"} 1\n") {
 		if i := strings.LastIndexByte(line, ' '); line[0] != '#' {
 			series = append(series, map[string]string{"series": line[:i], "values": strings.TrimSpace(line[i:]) + "x5"})
 		}
