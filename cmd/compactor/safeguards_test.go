@@ -137,7 +137,7 @@ func safeguards() map[string]safeguard {
 				relocated.EditMetadata(func(meta map[string]any) { meta["table-uuid"] = f.Load().Metadata().TableUUID() })
 				f.RegisterMetadata(other, location)
 			},
-			advice: "remove the unused name", follow: dropOther, runCode: 3,
+			advice: "Remove a catalog entry", follow: dropOther, runCode: 3,
 		},
 		"unregistered commits": {
 			danger: func(f *scheduledTable) {

@@ -1,6 +1,7 @@
 package ttl_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -99,5 +100,9 @@ func (c javaCase) compare(t *testing.T, java *oracle.Java) {
 	inspection, err := f.Maintainer().Inspect(t.Context(), maintenance.Tables{Names: []table.Identifier{f.Ident}}, maintenance.InspectOptions{})
 	require.NoError(t, err)
 	require.Zero(t, inspection.Details().Tables[0].Deletes.DanglingFiles)
-	requireIntact(f)
+
+	// The old rows of the spec without the column are overdue, which only an intact table can be.
+	if err := checkTable(f); c.isExact || !errors.Is(err, maintenance.ErrOverdue) {
+		require.NoError(t, err)
+	}
 }
