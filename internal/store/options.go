@@ -149,8 +149,9 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-// Traffic counts what Options.RequestsPerSecond and Options.BytesPerSecond limit. Local files cause none.
+// Traffic counts the use of object stores, including retries. Local files cause none.
 type Traffic struct {
-	Requests             int64 // including retries
-	Downloaded, Uploaded int64 // bytes, including headers and TLS overhead
+	Requests   int64
+	Downloaded int64 // bytes, including headers and TLS overhead
+	Uploaded   int64 // bytes in the bodies of requests
 }

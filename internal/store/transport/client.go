@@ -101,6 +101,7 @@ func (c *Client) send(caller context.Context, req *http.Request, history *retryH
 		return nil, err //nolint:wrapcheck // The SDK classifies the HTTP client's error.
 	}
 	watchdog.extend()
+	c.pool.meter.uploaded.Add(max(0, req.ContentLength))
 	c.Server.observe(resp)
 	c.pool.Server.observe(resp)
 	if resp.StatusCode < http.StatusMultipleChoices {

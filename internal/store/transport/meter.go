@@ -15,7 +15,7 @@ func (p *Pool) Traffic() store.Traffic {
 	return store.Traffic{Requests: p.meter.requests.Load(), Downloaded: p.meter.downloaded.Load(), Uploaded: p.meter.uploaded.Load()}
 }
 
-// meteredConn counts the bytes that it transfers.
+// meteredConn counts the bytes that it receives.
 type meteredConn struct {
 	net.Conn
 	meter *meter
@@ -24,11 +24,5 @@ type meteredConn struct {
 func (c meteredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.meter.downloaded.Add(int64(n))
-	return n, err //nolint:wrapcheck // A wrapper passes errors through.
-}
-
-func (c meteredConn) Write(p []byte) (int, error) {
-	n, err := c.Conn.Write(p)
-	c.meter.uploaded.Add(int64(n))
 	return n, err //nolint:wrapcheck // A wrapper passes errors through.
 }
