@@ -13,6 +13,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 )
 
 // CheckFileAge returns ErrSkipped if uncommitted files that were written at writtenAt are too old to be committed.
@@ -26,7 +27,7 @@ func CheckFileAge(writtenAt time.Time) error {
 		return nil
 	}
 	return fmt.Errorf("uncommitted files written at %s are older than %s and may have been removed as orphans; run the command again: %w",
-		writtenAt.Format(time.RFC3339), gc.MinOrphanAge, outcome.ErrSkipped)
+		textfmt.Time(writtenAt), gc.MinOrphanAge, outcome.ErrSkipped)
 }
 
 // checkRequest keeps a bug in Prepared.Stage from committing something unintended. It returns ErrIntegrity unless req

@@ -12,6 +12,7 @@ import (
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/property"
 	"compactor/internal/iceberg/writer"
+	"compactor/internal/textfmt"
 )
 
 // unpublishedSnapshot returns the reason to wait for a snapshot that was staged with spark.wap.id, and that a
@@ -50,7 +51,7 @@ func unpublishedSnapshot(meta table.Metadata, keys bookmark.Keys) string {
 		canBePublished := *s.ParentSnapshotID == head.SnapshotID || (isDynamicOverwrite && isInMain[*s.ParentSnapshotID])
 		if deadline := publishDeadline(&s); canBePublished && time.Now().Before(deadline) {
 			return fmt.Sprintf("snapshot %d is staged with wap.id %q, and %s after a commit; "+
-				"waiting until it is published or expired, or until %s", s.SnapshotID, id, harm, deadline.Format(time.RFC3339))
+				"waiting until it is published or expired, or until %s", s.SnapshotID, id, harm, textfmt.Time(deadline))
 		}
 	}
 	return ""

@@ -14,6 +14,7 @@ import (
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/outcome"
+	"compactor/internal/textfmt"
 )
 
 // checkPublished is CheckPublished if Config.WaitsForPublish is set. The commits of watchLateDeletes are exempt, because
@@ -62,7 +63,7 @@ func unpublishedBranch(meta table.Metadata) string {
 		ahead, _ := main().Ahead(meta.SnapshotByID(refs[name].SnapshotID))
 		switch first := slices.IndexFunc(ahead, func(s *table.Snapshot) bool { return history.StepOf(s) == "" }); {
 		case first >= 0 && time.Now().Before(publishDeadline(ahead[first])):
-			return fmt.Sprintf(wait, name, ", or until "+publishDeadline(ahead[first]).Format(time.RFC3339))
+			return fmt.Sprintf(wait, name, ", or until "+textfmt.Time(publishDeadline(ahead[first])))
 		case first < 0 && len(ahead) > 0 && history.IsPublished(meta, name):
 			return fmt.Sprintf(wait, name, "")
 		}

@@ -74,6 +74,9 @@ const maxSampledFiles = 512
 // Inspect or FindUnusable gets half of what is left of maxSampledFiles, because a large table is planned in parts. Files
 // outside the sample count as usable. The zero value has opened no file.
 type Sample struct {
+	// Describe turns the error of a skipped file into its message. The default is the error's own.
+	Describe func(error) string
+
 	opened    map[string]bool // by path
 	isPartial bool
 }
@@ -146,6 +149,11 @@ func (s *Sample) Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan)
 		return fmt.Errorf("inspect planned files: %w", err)
 	}
 
+	describe := s.Describe
+	if describe == nil {
+		describe = error.Error
+	}
+
 	// Do what a real run does: leave out the unusable files, and drop a group whose other files do not justify a
 	// rewrite.
 	var groups []planner.Group
@@ -156,7 +164,7 @@ func (s *Sample) Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan)
 			skipped = append(skipped, planner.Skip{Subject: g.Name(), Reason: err.Error(), Files: len(g.Files), Bytes: g.Bytes})
 			continue
 		case len(skippedFiles[i]) > 0:
-			skipped = append(skipped, SkipReasons(skippedFiles[i], error.Error)...)
+			skipped = append(skipped, SkipReasons(skippedFiles[i], describe)...)
 			var worthwhile bool
 			g, worthwhile = g.WithFiles(withoutSkipped(g.Files, skippedFiles[i]))
 			if !worthwhile {

@@ -78,7 +78,7 @@ func TestOverlap_Reasons(t *testing.T) {
 		e.AppendSeries(i, 100)
 	}
 
-	const depth = "; overlap depth 2.0 on average, 3 at most, by id asc nulls first; "
+	const depth = "; a lookup by id asc nulls first reads 2.0 files on average, and 3 at most; "
 	for _, c := range []struct {
 		o      planner.Options
 		reason string
@@ -89,7 +89,7 @@ func TestOverlap_Reasons(t *testing.T) {
 		{planner.Options{ClusterBy: "id", MaxOverlap: 6}, "a clustered table is merged when its files form more than 6 layers"},
 		{planner.Options{ClusterBy: "id", MaxOverlap: 2, MaxGroupBytes: 1}, "; 3 layers of files overlap, and merging them needs " +
 			"groups of more than 1 bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size"},
-		{planner.Options{SortBy: "id", MaxOverlap: 2, Memory: 1 << 20}, depth + "merging 3 files to reach depth 2 needs more memory (--memory)"},
+		{planner.Options{SortBy: "id", MaxOverlap: 2, Memory: 1 << 20}, depth + "merging 3 files to lower that to 2 needs more memory (--memory)"},
 	} {
 		c.o.MinFileSize, c.o.MaxFileSize = 1, 1<<30
 		p := e.plan(c.o)

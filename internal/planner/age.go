@@ -47,6 +47,7 @@ type fileAges struct {
 
 	undated      map[*snapshot.Entry]bool // files whose exact age is unknown and could justify a rewrite
 	highestRatio float64                  // the highest ratio of deleted rows in files that are too young for a rewrite
+	hoursLeft    float64                  // at most, until the files with that ratio are old enough
 }
 
 // of returns a lower bound on the age of a data file. isKnown is false if asking the object store for the file's
@@ -87,7 +88,10 @@ func (a *fileAges) justifyRewrite(ratio float64, files ...*snapshot.Entry) bool 
 		return true
 	}
 
-	a.highestRatio = max(a.highestRatio, ratio)
+	if ratio > a.highestRatio {
+		a.highestRatio = ratio
+		a.hoursLeft = maxDeleteAge.Hours()/ratio - rowHours/max(rows, 1)
+	}
 	for _, e := range undated {
 		a.undated[e] = true
 	}

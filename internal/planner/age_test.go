@@ -91,7 +91,11 @@ func TestAge_ReasonPredictsTheRewrite(t *testing.T) {
 	r.commit(time.Hour)
 	r.addPositions("0", r.entries[0].Path(), r.entries[0].File.Count()/20)
 	_, p := r.plan()
-	require.Contains(t, p.Reason, "such a file is rewritten once it is about 140 days old")
+	require.Contains(t, p.Reason, ", or in 140 days")
+
+	r.commit(100 * 24 * time.Hour)
+	_, p = r.plan()
+	require.Contains(t, p.Reason, ", or in 40 days")
 }
 
 // The replay covers two years of a table of 20 full-size files, with a run after each night.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
@@ -277,7 +276,7 @@ func (g *grouper) noteUpsertSpec(specID int) {
 	last := p.Snapshot.LastUpsert(specID)
 	note := fmt.Sprintf("files stay in partition spec %d, because the equality deletes of a running upsert job would miss them in spec %d; "+
 		"this ends when the job uses the new spec, or by %s if it commits nothing more; if the job has stopped, run compact with --stream-max-age 0s",
-		specID, p.specID, last.Add(g.options.StreamMaxAge).Format(time.RFC3339))
+		specID, p.specID, textfmt.Time(last.Add(g.options.StreamMaxAge)))
 	if !slices.Contains(p.Notes, note) {
 		p.Notes = append(p.Notes, note)
 	}

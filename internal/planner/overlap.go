@@ -121,7 +121,7 @@ func (s *overlapSelector) explain(depths []sortorder.Depth) string {
 	case s.options.MaxOverlap == 0:
 		msg.WriteString("; overlap is ignored because max_overlap is 0")
 	case s.unmergedFiles > 0:
-		fmt.Fprintf(&msg, "; merging %s to reach depth %d needs more memory (--memory)", textfmt.Count(s.unmergedFiles, "file"), allowed)
+		fmt.Fprintf(&msg, "; merging %s to lower that to %d needs more memory (--memory)", textfmt.Count(s.unmergedFiles, "file"), allowed)
 	case s.unmergedLayers > 0:
 		fmt.Fprintf(&msg, "; %d layers of files overlap, and merging them needs groups of more than %d bytes: set compact.claim_scope to commit to allow groups up to compact.max_file_group_size",
 			s.unmergedLayers, s.options.overlapBytes())

@@ -30,6 +30,8 @@ type Plan struct {
 	Skipped []Skip
 	// Reason explains why Groups is empty. It has no meaning if there are groups.
 	Reason string
+	// Advice is the part of Reason that recommends a command because files are unsorted, or "".
+	Advice string
 	// HeldBack counts the small files that are not merged yet, because they are much larger than the other small files
 	// of their partitions. Refresh does not set it.
 	HeldBack HeldBack

@@ -28,7 +28,7 @@ func TestQuietPartition_LosesDeletedRows(t *testing.T) {
 	r.options.DeleteRatioThreshold = 0
 	require.Equal(t, 1, r.run())
 	_, p := r.plan()
-	require.Contains(t, p.Reason, "up to 1.9% of a file's rows are deleted, and the threshold is about 9% in a quiet partition")
+	require.Contains(t, p.Reason, "waiting: 1.9% of a file is deleted; it is rewritten at about 9%")
 }
 
 func TestPlan_RewritesOnlyForAGain(t *testing.T) {

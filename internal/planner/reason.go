@@ -3,7 +3,10 @@ package planner
 import (
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 
+	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/textfmt"
 )
 
@@ -68,7 +71,49 @@ func (g *grouper) emptyReason(mostCandidates, active int) string {
 	default:
 		reason = fmt.Sprintf("no partition has %d or more small files to merge (compact --min-input-files); the most is %d", minFiles, mostCandidates)
 	}
-	return reason + g.explainGenerations() + g.explainDeletes() + g.explainPartitions() + g.overlaps.explain(p.Overlap(g.tbl).Depths())
+
+	// The sizes of the files are beside the point if something else waits, and no small file does.
+	depths := p.Overlap(g.tbl).Depths()
+	p.Advice = g.unsortedAdvice(depths)
+	others := g.explainDeletes()
+	if p.Advice != "" {
+		others += "; " + p.Advice
+	}
+	if others != "" && !g.hasTwoSmallFiles() {
+		reason = strings.TrimPrefix(others, "; ")
+	} else {
+		reason += g.explainGenerations() + others
+	}
+	return reason + g.explainPartitions() + g.overlaps.explain(depths)
+}
+
+// unsortedAdvice describes the files that lack the declared order and overlap, but are too large to be rewritten for that.
+// It returns "" if there are none.
+func (g *grouper) unsortedAdvice(depths []sortorder.Depth) string {
+	const adjacentFiles = 2 // They may share a bound.
+	if !slices.ContainsFunc(depths, func(d sortorder.Depth) bool { return d.Max > adjacentFiles }) {
+		return ""
+	}
+
+	files := g.plan.files
+	unsorted := 0
+	for _, e := range g.plan.Snapshot.Data {
+		if !g.plan.IsSmall(entrySize(e)) && lacksOrder(e, files.sorting) && !files.hasOwnRange(e) {
+			unsorted++
+		}
+	}
+	if unsorted == 0 {
+		return ""
+	}
+	return textfmt.CountIrregular(unsorted, "full-size file is", "full-size files are") + " unsorted; `compact --rewrite-all` sorts the table"
+}
+
+// OldPartitioningAdvice describes the files that stay in a previous partition spec, because the current one would divide them.
+func OldPartitioningAdvice(files int64) string {
+	if files == 1 {
+		return "1 file has the old partitioning; `compact --rewrite-all` repartitions it"
+	}
+	return textfmt.Count(files, "file") + " have the old partitioning; `compact --rewrite-all` repartitions them"
 }
 
 // hasTwoSmallFiles reports whether any partition has at least two data files below Options.MinFileSize.
@@ -95,11 +140,11 @@ func (g *grouper) explainDeletes() string {
 	percent := max(math.Floor(1000*ratio+1e-9)/10, 0.1)
 	limit := fmt.Sprintf("%.4g%%", 100*threshold)
 	if threshold == quietDeleteRatio {
-		limit = fmt.Sprintf("about %.0f%% in a quiet partition", 100*threshold)
+		limit = fmt.Sprintf("about %.0f%%", 100*threshold)
 	}
-	clause := fmt.Sprintf("; up to %g%% of a file's rows are deleted, and the threshold is %s (compact --delete-ratio-threshold)", percent, limit)
-	if g.plan.files.ages.highestRatio >= ratio {
-		clause += fmt.Sprintf("; such a file is rewritten once it is about %.0f days old", maxDeleteAge.Hours()/24/ratio)
+	clause := fmt.Sprintf("; waiting: %g%% of a file is deleted; it is rewritten at %s", percent, limit)
+	if ages := g.plan.files.ages; ages.highestRatio >= ratio {
+		clause += ", or in " + textfmt.Count(int(math.Ceil(ages.hoursLeft/24)), "day")
 	}
 	return clause
 }
@@ -115,8 +160,7 @@ func (g *grouper) explainPartitions() (clauses string) {
 	}
 
 	if p.OlderSpecFiles > 0 {
-		clauses = fmt.Sprintf("; the current partition spec would divide %s of an older one, so compaction keeps that spec; "+
-			"compact --rewrite-all moves the files, which multiplies them if the current spec has more partitions", textfmt.Count(p.OlderSpecFiles, "data file"))
+		clauses = "; " + OldPartitioningAdvice(p.OlderSpecFiles)
 	}
 	if advice := p.Advice(g.options.TargetFileSize); advice != "" {
 		clauses += "; " + advice

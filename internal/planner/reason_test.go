@@ -14,7 +14,7 @@ func TestPlan_ReasonNamesNearestThreshold(t *testing.T) {
 
 	// The data file has 1,000 rows.
 	entries := append(dataEntries(t, tbl, 512*mib), equalityEntry(t, "keys", 250, 9))
-	assert.Contains(t, planEntries(t, tbl, entries, Options{}).Reason, "; up to 25% of a file's rows are deleted, and the threshold is 30% (compact --delete-ratio-threshold)")
+	assert.Regexp(t, "^waiting: 25% of a file is deleted; it is rewritten at 30%", planEntries(t, tbl, entries, Options{}).Reason)
 
 	r := newReplay(t, false)
 	r.commit(0)
@@ -22,7 +22,7 @@ func TestPlan_ReasonNamesNearestThreshold(t *testing.T) {
 	data := r.data()[0].File
 	r.addPositions("0", data.FilePath(), data.Count()*2999/10000)
 	_, p := r.plan()
-	assert.Contains(t, p.Reason, "up to 29.9% of a file's rows")
+	assert.Contains(t, p.Reason, "29.9% of a file is deleted")
 }
 
 func TestPlan_ReasonPointsOutTinyPartitions(t *testing.T) {

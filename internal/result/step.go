@@ -77,6 +77,8 @@ type Step struct {
 
 	// Detail quotes a lower layer, such as the planner or an error, for the codes that mention it.
 	Detail string `json:"-"`
+	// Advice is the part of Detail that is worth a note where the reason of an idle step is not shown.
+	Advice string `json:"-"`
 	Limits Limits `json:"-"`
 	// Target is set by a compaction.
 	Target Target `json:"-"`

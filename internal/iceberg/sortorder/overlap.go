@@ -32,7 +32,7 @@ type Depth struct {
 
 // String returns a one-line summary.
 func (d Depth) String() string {
-	msg := fmt.Sprintf("overlap depth %.1f on average, %d at most, by %s", d.Mean, d.Max, d.By)
+	msg := fmt.Sprintf("a lookup by %s reads %.1f files on average, and %d at most", d.By, d.Mean, d.Max)
 	if d.Unknown > 0 {
 		msg += fmt.Sprintf("; %s no bounds", textfmt.CountIrregular(d.Unknown, "file has", "files have"))
 	}

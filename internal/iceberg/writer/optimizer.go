@@ -8,6 +8,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 
 	"compactor/internal/iceberg/history"
+	"compactor/internal/textfmt"
 )
 
 // optimizerPeriod is how recent another engine's compaction must be to suggest that it is scheduled.
@@ -23,7 +24,7 @@ func OtherOptimizer(meta table.Metadata, since, now time.Time) string {
 		}
 		if history.Count(s, "deleted-data-files") > 0 && s.Summary.Operation == table.OpReplace && s.Summary.Properties[history.KeyRunID] == "" {
 			return fmt.Sprintf("%s also compacted this table at %s; two optimizers repeat each other's work and cause conflicts, so schedule only one",
-				cmp.Or(Of(s).Name, "another engine"), at.Format(time.RFC3339))
+				cmp.Or(Of(s).Name, "another engine"), textfmt.Time(at))
 		}
 	}
 	return ""

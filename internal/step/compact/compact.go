@@ -250,6 +250,7 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 		return false, committer.ConcludeWithError(result.AllFilesSkipped, outcome.WithLimitation(committer.Result.SkipLimitation(), outcome.ErrSkipped))
 	default:
 		committer.Result.Detail = c.plan.Reason
+		committer.Result.Advice = c.plan.Advice
 		return false, committer.Conclude(outcome.NothingToDo, result.NothingToCompact)
 	}
 }
@@ -323,6 +324,7 @@ func (c *Compaction) planNextWork(ctx context.Context, tbl *table.Table) (found 
 	for !found && c.batches.More() {
 		next, err := c.batches.Next(ctx, tbl)
 		if err == nil && c.opts.DryRun && !c.opts.ManifestsOnly {
+			c.sample.Describe = suggestingCheck(c.committer.Command("check"))
 			err = c.sample.Inspect(ctx, tbl, next)
 		}
 		if err != nil {

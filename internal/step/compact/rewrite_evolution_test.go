@@ -46,7 +46,7 @@ func TestEvolution_FinerSpecLeavesTheHistory(t *testing.T) {
 			rep, err := f.Apply(maintenance.CompactOptions{})
 			require.NoError(t, err)
 			require.Equal(t, outcome.NothingToDo, rep.Status)
-			require.Contains(t, rep.Reason, "would divide 6 data files")
+			require.Contains(t, rep.Reason, "6 files have the old partitioning")
 			require.Equal(t, files, tabletest.Files(t, f.Load()))
 		})
 	}

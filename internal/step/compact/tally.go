@@ -56,7 +56,11 @@ func (t *Tally) Skip(skipped ...planner.Skip) { t.rep.Skipped = append(t.rep.Ski
 // SkipReasons converts files that the engine could not use into entries for the report, with advice for files that are
 // missing or corrupt. checkCommand is the line that checks the table.
 func SkipReasons(checkCommand string, files []engine.SkippedFile) []planner.Skip {
-	return engine.SkipReasons(files, func(err error) string { return check.Suggest(err, checkCommand).Error() })
+	return engine.SkipReasons(files, suggestingCheck(checkCommand))
+}
+
+func suggestingCheck(checkCommand string) func(error) string {
+	return func(err error) string { return check.Suggest(err, checkCommand).Error() }
 }
 
 // failGroup records a group that could not be rewritten.
