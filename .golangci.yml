@@ -70,7 +70,7 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/backoff, compactor/internal/catalog, compactor/internal/check, compactor/internal/commit, compactor/internal/config, compactor/internal/gc,
-            compactor/internal/iceberg, compactor/internal/outcome, compactor/internal/parallel,
+            compactor/internal/iceberg, compactor/internal/inspect, compactor/internal/outcome, compactor/internal/parallel,
             compactor/internal/parquet/rowsort, compactor/internal/planner, compactor/internal/report,
             compactor/internal/result, compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt, compactor/internal/version,
             compactor/pkg/claim, compactor/internal/limits]
@@ -80,7 +80,7 @@ linters:
           list-mode: lax
           allow: [
             compactor/internal/check, compactor/internal/inspect, compactor/internal/outcome, compactor/internal/planner,
-            compactor/internal/redact, compactor/internal/result, compactor/internal/store,
+            compactor/internal/redact, compactor/internal/report/layout, compactor/internal/result, compactor/internal/store,
             compactor/internal/gc/streams, compactor/internal/limits, compactor/internal/tablename,
             compactor/internal/textfile, compactor/internal/textfmt]
           deny: *module
@@ -112,7 +112,7 @@ linters:
           allow: [
             compactor/internal/catalog, compactor/internal/config, compactor/internal/outcome, compactor/internal/redact,
             compactor/internal/step/ttl, compactor/internal/store, compactor/internal/tablename, compactor/internal/textfmt,
-            compactor/internal/gc, compactor/internal/trash, compactor/internal/version, compactor/pkg/claim]
+            compactor/internal/gc, compactor/internal/report/layout, compactor/internal/trash, compactor/internal/version, compactor/pkg/claim]
           deny: *module
         check:
           # They only read, so they have no access to package commit.
@@ -234,7 +234,7 @@ linters:
           # It decides from metadata. Its callers read the files that it asks for.
           files: ["**/internal/iceberg/writer/**", "!$test"]
           list-mode: lax
-          allow: [compactor/internal/avrofile, compactor/internal/iceberg/branchview, compactor/internal/iceberg/history]
+          allow: [compactor/internal/avrofile, compactor/internal/iceberg/branchview, compactor/internal/iceberg/history, compactor/internal/textfmt]
           deny: *module
         tableio:
           files: ["**/internal/store/tableio/**", "!$test"]

@@ -50,6 +50,8 @@ var adviceAudiences = map[string][]string{
 	"internal/parquet":                           {"compact", "run"},
 	"internal/planner":                           {"compact", "run", "tasks"},
 	"internal/report":                            {"run"},
+	"internal/report/check.go":                   {"check"},
+	"internal/report/inventory.go":               {"inspect"},
 	"internal/report/compact.go":                 {"compact", "run"},
 	"internal/report/expire.go":                  {"expire", "run"},
 	"internal/report/orphans.go":                 {"orphans", "run"},
@@ -85,7 +87,8 @@ var adviceAudiences = map[string][]string{
 	"cmd/compactor/doctor.go":                    {"doctor"},
 	"cmd/compactor/expire.go":                    {"expire"},
 	"cmd/compactor/history.go":                   {"history"},
-	"cmd/compactor/inspect":                      {"inspect"},
+	"cmd/compactor/inspect.go":                   {}, // Its own test runs the command that it prints.
+	"cmd/compactor/inspect_html.go":              {"inspect"},
 	"cmd/compactor/orphans.go":                   {"orphans"},
 	"cmd/compactor/repair.go":                    {"repair"},
 	"cmd/compactor/restore.go":                   {"restore"},

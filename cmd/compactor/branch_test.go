@@ -69,7 +69,7 @@ func TestBranch_TagOrUnknownName(t *testing.T) {
 
 	r = f.compactor("inspect", "--config", f.config, "--branch", "staging", f.ident[0]+".*")
 	require.Zero(t, r.code, r.stdout+r.stderr)
-	require.Contains(t, r.stdout, `skipped: the table has no branch "staging"`)
+	require.Regexp(t, `skipped\n +reason +the table has no branch "staging"`, r.stdout)
 }
 
 func TestBranch_MainTakesTheSequenceNumber(t *testing.T) {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/report/metrics"
 	"compactor/pkg/maintenance"
 )
@@ -79,14 +79,8 @@ func runCheck(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 
 	var doc cmdline.Document
 	if raw := rep.Details(); raw != nil {
-		doc = cmdline.NewDocument(raw, func(w io.Writer) error {
-			opts := cmdline.ReportOptions(c, env)
-			text := report.FormatChecks(raw.Outcomes, opts)
-			if tables.All || len(raw.Outcomes)+raw.Unsupported > 1 {
-				text += report.FormatCheckSummary(raw.Outcomes, raw.Unsupported, opts)
-			}
-			return cmdline.WriteLines(w, strings.TrimPrefix(text, "\n"))
-		})
+		isSelection := tables.All || len(raw.Outcomes)+raw.Unsupported > 1
+		doc = cmdline.NewReport(c, env, raw, func(o layout.Options) string { return report.FormatChecks(*raw, isSelection, o) })
 		run.Tables = raw.Tables
 		run.AllTables = tables.All && c.Err() == nil
 		run.Gone = raw.Gone

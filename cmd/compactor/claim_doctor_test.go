@@ -230,6 +230,6 @@ func testDoctorUnreachableNode(t *testing.T, m *meshFixture) {
 	m.env["GONE"] = "postgres://nobody@127.0.0.1:1/none"
 	r := m.runOn(0, installerRole, "claim", "doctor", "--peer", "gone=env:GONE", "--peer", "n2=env:N2_DSN")
 	require.Equal(t, 1, r.code, r.stderr)
-	require.Contains(t, r.stdout, "node gone\n  failed   connect to node gone:")
+	require.Contains(t, r.stdout, "node gone\n  failed   bakery: connect to node gone:")
 	require.Equal(t, 2, strings.Count(r.stdout, "no problems found"), r.stdout)
 }

@@ -136,7 +136,7 @@ func TestClaimDoctor_BakeryFailover(t *testing.T) {
 
 	doctor := administer(t, dsns, nil, "doctor", "--timeout", "2s")
 	doctor.requireExit(2, "compactor claim install, with every node listed")
-	require.Regexp(t, `(?s)node n1.*failover.*one_way.*node n2.*failover.*slot_missing`, doctor.stdout.String())
+	require.Regexp(t, `(?s)node n1.*one_way: [^\n]*failover.*node n2.*slot_missing: [^\n]*failover`, doctor.stdout.String())
 	require.Empty(t, writer.stdout.String())
 
 	install := administer(t, dsns, nil, "install")

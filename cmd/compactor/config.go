@@ -32,7 +32,7 @@ func configCommand(env cmdline.Env) *cli.Command {
 				Name:      "show",
 				ArgsUsage: cmdline.NoArguments,
 				Flags: slices.Concat(keys, []cli.Flag{
-					&cli.StringFlag{Name: "table", Usage: "also load `TABLE` from the catalog and print its effective policy"},
+					&cli.StringFlag{Name: "table", Usage: "load `TABLE` from the catalog and print the settings that apply to it; -v adds the defaults"},
 				}, cmdline.GlobalFlags()),
 				Action: cmdline.DocumentAction(env, showConfig),
 			},
@@ -49,10 +49,7 @@ type validationResult struct {
 }
 
 func (v validationResult) WriteText(w io.Writer) error {
-	if v.Discovered != "" {
-		return cmdline.WriteLines(w, v.Discovered+": valid\n")
-	}
-	return cmdline.WriteLines(w, fmt.Sprintf("%s: valid (%s format)\n", cmp.Or(v.Path, "environment and flags"), v.Format))
+	return cmdline.WriteLines(w, cmp.Or(v.Discovered, v.Path, "environment and flags")+": valid\n")
 }
 
 func validateConfig(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
@@ -99,6 +96,7 @@ func showConfig(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 		return nil, fmt.Errorf("show table policy: %w", err)
 	}
 	doc := s.Config.Describe(strings.Join(tgt.Table.Identifier(), "."), tgt.Table.Properties())
+	doc.OmitsDefaults = !cmdline.Bool(c, "verbose")
 	if err := tgt.ValidateProperties(""); err != nil {
 		doc.Error = err.Error()
 		return doc, cmdline.JSONOnlyError{Err: err}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/report/layout"
 	"compactor/internal/runner"
 	"compactor/internal/textfmt"
 	"compactor/pkg/claim"
@@ -57,7 +57,7 @@ func runDoctor(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	if c.Err() != nil {
 		return nil, fmt.Errorf("run checks: %w", context.Cause(c.Context))
 	}
-	return cmdline.NewDocument(rep, func(w io.Writer) error { return rep.Render(w, cmdline.TerminalWidth(env.Stdout)) }), err
+	return cmdline.NewReport(c, env, rep, func(o layout.Options) string { return doctor.Format(rep.Checks, o) }), err
 }
 
 func doctorOptions(c *cli.Context) (o doctor.Options, err error) {

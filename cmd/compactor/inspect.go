@@ -2,17 +2,16 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"slices"
 
 	"github.com/urfave/cli/v2"
 
 	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/cmd/compactor/internal/session"
-	"compactor/internal/inspect"
 	"compactor/internal/outcome"
-	"compactor/internal/tablename"
+	"compactor/internal/report"
+	"compactor/internal/report/layout"
+	"compactor/internal/textfmt"
 	"compactor/pkg/maintenance"
 )
 
@@ -58,33 +57,24 @@ func inspectTables(c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 			worst = cmdline.JSONOnlyError{Err: errors.Join(worst, err)}
 		}
 	}
-	return cmdline.NewDocument(d, func(w io.Writer) error { return writeInspection(w, d, textOptions(env)) }), worst
+	preview := func(flags string) string { return previewCommand(c, s.Runner.Commands, flags) }
+	return cmdline.NewReport(c, env, d, func(o layout.Options) string { return report.FormatInspection(*d, preview, o) }), worst
 }
 
-func writeInspection(w io.Writer, d *inspect.Report, opts inspect.TextOptions) error {
-	var err error
-	if len(d.Tables) == 1 {
-		err = d.Tables[0].WriteText(w, opts)
-	} else if len(d.Tables) > 1 {
-		err = inspect.WriteRanking(w, d.Tables, opts)
+// previewCommand returns the dry run of the work that an inspection has found, on the same tables and branch.
+func previewCommand(c *cli.Context, commands textfmt.Commands, runFlags string) string {
+	line := commands.Plain("run" + runFlags + " --dry-run")
+	if where, isSet := cmdline.String(c, "where"); isSet { // Only compact has that flag.
+		line = commands.Plain("compact --dry-run") + textfmt.Flag("where", where)
 	}
-	for _, s := range d.Skipped {
-		err = errors.Join(err, cmdline.WriteLines(w, fmt.Sprintf("%s: skipped: %s\n", s.Table, tablename.EscapeAndJoinLines(s.Reason))))
+	if branch, isSet := cmdline.String(c, "branch"); isSet {
+		line += textfmt.Flag("branch", branch)
 	}
-	for _, f := range d.Failed {
-		err = errors.Join(err, cmdline.WriteLines(w, fmt.Sprintf("%s: %s\n", f.Table, tablename.EscapeAndJoinLines(f.Error))))
+	for _, glob := range c.StringSlice("exclude") {
+		line += textfmt.Flag("exclude", glob)
 	}
-	return err
-}
-
-// textOptions returns the capabilities of stdout.
-func textOptions(env cmdline.Env) inspect.TextOptions {
-	_, noColor := env.Getenv("NO_COLOR")
-	kind, _ := env.Getenv("TERM")
-	o := inspect.TextOptions{Plain: noColor || kind == "dumb"}
-	if cmdline.IsTerminal(env.Stdout) {
-		o.Color = !o.Plain
-		o.Width = cmdline.TerminalWidth(env.Stdout)
+	if cmdline.Bool(c, "all") {
+		line += " --all"
 	}
-	return o
+	return line + textfmt.Arguments(c.Args().Slice())
 }

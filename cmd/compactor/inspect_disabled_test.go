@@ -21,6 +21,6 @@ func TestInspect_MarksDisabledSteps(t *testing.T) {
 
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Contains(t, string(page), `expire</span><span class="tag disabled">disabled</span>`)
-	require.Contains(t, string(page), `compact</span><span class="tag">nothing to do</span>`)
+	require.Contains(t, string(page), `expire</span><span class="tag plain">disabled</span>`)
+	require.Contains(t, string(page), `compact</span><span class="tag plain">nothing to do</span>`)
 }

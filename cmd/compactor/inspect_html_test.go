@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -101,6 +102,7 @@ func TestInspectHTML_MatchesJSON(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o640), info.Mode().Perm(), "the file mode is preserved")
 
+	emptyBar := regexp.MustCompile(`^((?:sizes|snapshots\.ages)\.\d+\.)(?:files|snapshots)$`)
 	b := newBrowser(t)
 	address := (&url.URL{Scheme: "file", Path: path}).String()
 	for _, viewport := range []screen{{width: 1280, height: 900}, {width: 360, height: 800, mobile: true, dark: true}} {
@@ -121,6 +123,11 @@ func TestInspectHTML_MatchesJSON(t *testing.T) {
 			maps.DeleteFunc(want, func(path, _ string) bool { // These remain only because JSON is stable.
 				return strings.HasPrefix(path, "compaction.requests_per_scan") || strings.HasPrefix(path, "storage.listed.")
 			})
+			for path, value := range maps.Clone(want) { // The histograms have no empty bars.
+				if bar := emptyBar.FindStringSubmatch(path); bar != nil && value == "0" {
+					maps.DeleteFunc(want, func(other, _ string) bool { return strings.HasPrefix(other, bar[1]) })
+				}
+			}
 			require.Equal(t, want, page[name].Values, name)
 			for _, step := range doc.(map[string]any)["steps"].([]any) {
 				require.Contains(t, page[name].Text, step.(map[string]any)["reason"])

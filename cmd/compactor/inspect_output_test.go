@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -56,7 +58,7 @@ func TestInspect_ColorTerminal(t *testing.T) {
 	t.Parallel()
 	config, _ := sampleTable(t)
 	content := inspectOnTerminal(t, 100, map[string]string{"TERM": "xterm"}, "--config", config, "watched.events")
-	require.Contains(t, content, "\x1b[33m"+strings.Repeat("█", 40)+"\x1b[0m 6 files, ")
+	require.Contains(t, content, "\x1b[33mmaintenance is due\x1b[0m")
 }
 
 // On a narrow terminal, only lines that cannot be wrapped exceed the width. NO_COLOR disables escape
@@ -67,11 +69,9 @@ func TestInspect_NarrowTerminal(t *testing.T) {
 	content := inspectOnTerminal(t, 36, map[string]string{"NO_COLOR": "1", "TERM": "xterm"}, "--config", config, "watched.events")
 
 	require.NotContains(t, content, "\x1b")
-	require.NotContains(t, content, "█")
-	require.Regexp(t, `(?m)^    < 1\.0 MiB   #{12,} 6$`, content, "the bar leaves room for the count")
 	for line := range strings.Lines(content) {
 		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > 36 {
-			require.Contains(t, line, "file://")
+			require.Contains(t, line, "compactor ")
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestInspect_InvalidFlags(t *testing.T) {
 
 	r := f.compactor("inspect", "--config", config, "--where", "nope = 1", "watched.events")
 	require.Equal(t, 2, r.code)
-	require.Regexp(t, `^watched.events: --where ".*the table has no column nope\n$`, r.stdout)
+	require.Regexp(t, `^watched.events: a person must act\n  error +--where ".*the table has no column nope\n$`, r.stdout)
 
 	info, err := os.Stat(filepath.Join(dir, "pipe"))
 	require.NoError(t, err)
@@ -156,4 +156,60 @@ func TestInspectHTML_WriteError(t *testing.T) {
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, entries, 1, "the temporary file is removed")
+}
+
+// The preview has the tables and the branch of the inspection, and the flags that its work needs.
+func TestInspect_PreviewShowsTheWorkThatIsDue(t *testing.T) {
+	t.Parallel()
+	config, tbl := sampleTable(t)
+	setProps(t, tabletest.AppendFiles(t, tbl, 1, 1), "history.expire.max-snapshot-age-ms", "0")
+	f := &fixture{t: t, env: map[string]string{}}
+
+	for _, c := range []struct{ args, wantWork []string }{
+		{[]string{"watched.events"}, []string{"would rewrite 7 data files", "would expire 1 of 2 snapshots"}},
+		{[]string{"--all", "--exclude", "other.*", "--branch", "main"}, []string{"would rewrite 7 data files", "would expire 1 of 2 snapshots"}},
+		{[]string{"--where", "id >= 0", "watched.*"}, []string{"would rewrite 7 data files"}},
+	} {
+		inspected := f.compactor(append([]string{"inspect", "--config", config}, c.args...)...).stdout
+		command := regexp.MustCompile(`(?i)preview:? +(.*)`).FindStringSubmatch(inspected)
+		require.NotNil(t, command, inspected)
+
+		preview := f.compactor(shellWords(t, command[1])...)
+		require.Zero(t, preview.code, preview.stderr)
+		for _, work := range c.wantWork {
+			require.Contains(t, preview.stdout, work, command[1])
+		}
+	}
+}
+
+func TestInspect_NamesUnsortedFullSizeFiles(t *testing.T) {
+	t.Parallel()
+	config, cat := newEmbeddedCatalog(t)
+	ident := table.Identifier{"watched", "events"}
+	tabletest.Create(storetest.Context(t.Context(), cat.Store()), t, cat.Client(), ident, tabletest.Schema())
+	tbl, err := cat.LoadTable(t.Context(), ident)
+	require.NoError(t, err)
+	for i := range 6 {
+		tbl = tabletest.Append(t, tbl, fmt.Sprintf(`[{"id":%d,"s":"x"},{"id":%d,"s":"y"}]`, 100+i, i))
+	}
+	setProps(t, tbl, "compactor.compact.sort-order", "id", "compactor.compact.min-file-size", "1")
+	f := &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}
+
+	const advice = "6 full-size files are unsorted; `compact --rewrite-all` sorts the table"
+	require.Contains(t, f.compactor("inspect", "watched.events").stdout, advice)
+	require.Regexp(t, `compact +`+advice, f.compactor("compact", "watched.events").stdout)
+	require.Zero(t, f.compactor("compact", "--rewrite-all", "watched.events").code)
+	require.NotContains(t, f.compactor("inspect", "watched.events").stdout, "unsorted")
+}
+
+func TestConfigShow_ListsOnlyWhatAppliesToTheTable(t *testing.T) {
+	t.Parallel()
+	config, _ := sampleTable(t)
+	f := withPolicies(t, config, "tables: [{match: watched.events, compact: {min_input_files: 9}}, {match: hr.*, expire: {retain_last: 7}}]")
+
+	shown := f.compactor("config", "show", "--table", "watched.events").stdout
+	require.Regexp(t, `(?m)^compact.min_input_files +9 +file `, shown)
+	require.NotContains(t, shown, "retain_last")
+	require.Less(t, strings.Count(shown, "\n"), 20)
+	require.Contains(t, f.compactor("config", "show", "-v", "--table", "watched.events").stdout, "retain_last")
 }

@@ -196,11 +196,11 @@ func TestInspect_BeforeAndAfterMaintenance(t *testing.T) {
 	textResult := f.compactor("inspect", "--config", f.config, f.name())
 	require.Equal(t, 0, textResult.code, textResult.stderr)
 	require.Regexp(t, `data +1 file, .*, 57 rows\n`, textResult.stdout)
-	require.Regexp(t, `< 1\.0 MiB +█{40} 1 file, `, textResult.stdout)
-	require.Regexp(t, `compact +nothing to do: `, textResult.stdout)
+	require.Regexp(t, `^`+f.name()+`: healthy\n(.*\n){1,11}$`, textResult.stdout)
 
-	f.env["NO_COLOR"] = "1"
-	require.Regexp(t, `< 1\.0 MiB +#{40} 1 file, `, f.compactor("inspect", "--config", f.config, f.name()).stdout)
+	verbose := f.compactor("inspect", "-v", "--config", f.config, f.name()).stdout
+	require.Regexp(t, `< 1\.0 MiB +█{20} 1 file, `, verbose)
+	require.Regexp(t, `compact +no partition has `, verbose)
 
 	ranking := f.compactor("inspect", "--config", f.config, f.name(), f.ident[0]+".missing")
 	require.Equal(t, 1, ranking.code)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -191,12 +192,10 @@ func testMultiTableRun(t *testing.T, tables int) {
 
 	textResult := f.compactor("run", "--config", f.config, "--parallel", "4", f.glob())
 	require.Equal(t, 6, textResult.code)
-	summary := textResult.stdout[strings.LastIndex(textResult.stdout, fmt.Sprintf("\n%d tables: ", tables)):]
-	summary, _, _ = strings.Cut(summary, "\nClaim: ")
-	require.Regexp(t, fmt.Sprintf(`^\n%d tables: %d with nothing to do, 1 skipped, 1 failed\n`, tables, tables-2), summary)
-	require.Regexp(t, `(?m)^  failed +`+f.nameOf(missingTable)+` \(exit code 6\): \S`, summary)
-	require.Regexp(t, `(?m)^  skipped +`+f.nameOf(skippedTable)+` \(exit code 3\): compact: `, summary)
-	require.Equal(t, 4, strings.Count(summary, "\n"), "the summary lists no other table: %s", summary)
+	require.Regexp(t, `(?s)\n`+f.nameOf(skippedTable)+`: a person must act \(exit code 3\)\n  compact +skipped: .*\n\n`+
+		f.nameOf(missingTable)+`: a person must act \(exit code 6\)\n  \S.*`+
+		fmt.Sprintf(`\n%d tables: a person must act on 2, %d without work\n$`, tables, tables-2), textResult.stdout)
+	require.Equal(t, 2, len(regexp.MustCompile(`(?m)^`+f.lake.Namespace).FindAllString(textResult.stdout, -1)), "the report lists no other table")
 }
 
 // Three broken tables do not stop maintenance of the others. The most severe failure determines the

@@ -41,7 +41,7 @@ func (n neglectedTable) seriesAfter(args string) string {
 func TestNeglect_DisabledTable(t *testing.T) {
 	t.Parallel()
 	n := newNeglectedTable(t, iceberg.Properties{"compactor.disabled": "true"})
-	require.Regexp(t, `(?s)watched.events [^\n]* disabled\n.*about 8 small files.*Disabled: 1 table\n`, n.requireExit(0, "inspect --all"))
+	require.Regexp(t, `(?s)Disabled: watched.events\n.*about 8 small files.* 1 disabled\n`, n.requireExit(0, "inspect --all"))
 	for _, command := range []string{"run --all", "run watched.empty", "restore watched.events"} {
 		require.Equal(t, "disabled 1, neglected_files 8", n.seriesAfter(command), command)
 	}
@@ -76,7 +76,7 @@ func TestNeglect_IdleTimeAboveRetention(t *testing.T) {
 
 	// inspect does not know the flags of run, but sees that snapshots have expired.
 	n.requireExit(0, "expire watched.events --older-than 0s")
-	require.Regexp(t, `(?s)watched.events [^\n]* compact blocked\n.*8 small files will stay .* \(30d\) exceeds the snapshot retention \(5d\)`,
+	require.Regexp(t, `(?s)watched.events [^\n]* compact blocked .*8 small files will stay .* \(30d\) exceeds the snapshot retention \(5d\)`,
 		n.requireExit(0, "inspect --all"))
 
 	for _, healthy := range []iceberg.Properties{

@@ -28,7 +28,7 @@ func TestOutage_DeadCatalogIsReportedOnce(t *testing.T) {
 	require.Equal(t, 1, code, output)
 	require.Equal(t, 1, strings.Count(output, "the catalog is unavailable; retrying"), output)
 	require.Equal(t, 1, strings.Count(output, "database is down"), output)
-	require.Contains(t, output, "affects 2 more tables")
+	require.Regexp(t, `t0, \S+t1, \S+t2: a person must act`, output)
 }
 
 // The token is rotated right after the catalog has accepted it for its configuration.

@@ -28,7 +28,7 @@ func TestHistory_SumsUpSeveralTables(t *testing.T) {
 	tabletest.AppendFilesInOneCommit(t, n.tbl, 5, 20)
 	n.requireExit(0, "compact watched.events --rewrite-all")
 	for _, selection := range []string{"--all", "watched.*", "watched.events watched.empty"} {
-		require.Regexp(t, `watched.events +20\S+ \S+ +compact, expire +13 → 1 .*\nwatched.empty( +-){5}\n\nTotal: 2 commits, 12 fewer files.*; 1 of 2 tables changed\n`,
+		require.Regexp(t, `watched.events +20\S+ \S+ +compact, expire +13 → 1 .*\n\nThe record begins: .* for watched.events; .*\nTotal: 2 commits, 12 fewer files.*\n\n2 tables: 1 changed by compactor since 20`,
 			n.requireExit(0, "history "+selection))
 	}
 
@@ -41,11 +41,12 @@ func TestHistory_SumsUpSeveralTables(t *testing.T) {
 	require.Len(t, all.Tables, 1)
 	require.Empty(t, all.Tables[0].Commits)
 	require.WithinDuration(t, time.Now(), all.Tables[0].LastChange, time.Hour)
+	require.Zero(t, all.Tables[0].RecordBegins, "the record covers the whole period")
 	require.Contains(t, n.requireExit(0, "history --all --since 2d"), "2 commits")
 
 	failed := n.compactor("history", "watched.events", "watched.absent")
 	require.NotZero(t, failed.code)
-	require.Regexp(t, `(?s)watched.events .*watched.absent: `, failed.stdout)
+	require.Regexp(t, `(?s)^watched.absent: a person must act.*2 tables: a person must act on 1, 0 changed`, failed.stdout)
 }
 
 func TestRun_ReportsCost(t *testing.T) {
@@ -54,6 +55,8 @@ func TestRun_ReportsCost(t *testing.T) {
 	textfile := filepath.Join(t.TempDir(), "compactor.prom")
 	f.env["COMPACTOR_METRICS_TEXTFILE"] = textfile
 	tabletest.AppendFilesInOneCommit(t, f.create(), 6, 100)
+
+	require.Contains(t, f.runOnTable("run", "--dry-run").stdout, `"bytes_uploaded": 0,`)
 
 	f.s3.ResetRequests()
 	out := f.runOnTable("run").stdout
@@ -106,7 +109,7 @@ func TestRun_LeadsWithWhatHappened(t *testing.T) {
 	n := newNeglectedTable(t, nil)
 	planned := n.requireExit(0, "run --all --expire --dry-run")
 	require.Equal(t, 1, strings.Count(planned, "the plan may change"))
-	require.Regexp(t, `Total: would rewrite 8 data files \(.*\) into 1 file \(about [^)]*\) \(dry run\)`, planned)
+	require.Regexp(t, `Total: would rewrite 8 data files \(.*\) into 1 file \(about [^)]*\)\n`, planned)
 	require.NotContains(t, planned, "nothing to expire")
 	for _, detailed := range []string{"--all -v", "watched.events"} {
 		require.Contains(t, n.requireExit(0, "run --expire --dry-run "+detailed), "nothing to expire (retention 5d)")
@@ -123,7 +126,7 @@ func TestRun_MergesManifestsOnlyForGain(t *testing.T) {
 	require.Contains(t, n.requireExit(0, "manifests watched.events --dry-run"), "would merge 10 manifests")
 
 	tabletest.AppendFiles(t, tbl, 1, 1)
-	require.Contains(t, n.requireExit(0, "run --all --dry-run"), "Total: would merge the manifests of 1 table (dry run)")
+	require.Contains(t, n.requireExit(0, "run --all --dry-run"), "Total: would merge the manifests of 1 table\nTo do this: repeat the command without --dry-run")
 	require.Contains(t, n.requireExit(0, "run --all"), "11 manifests merged into 1")
 }
 

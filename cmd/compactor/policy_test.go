@@ -80,7 +80,7 @@ func TestPolicy_MergesMediumFilesOnlyOnRequest(t *testing.T) {
 			"compactor.compact." + setting[0]: setting[1],
 		}))
 
-		require.Equal(t, !merges, strings.Contains(f.run(0, "inspect ns.events"), "medium"), setting)
+		require.Equal(t, !merges, strings.Contains(f.run(0, "inspect -v ns.events"), "medium"), setting)
 		require.Equal(t, merges, strings.Contains(f.run(0, "compact ns.events"), "rewrote"), setting)
 	}
 }

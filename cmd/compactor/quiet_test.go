@@ -110,7 +110,7 @@ func TestOutput_SharedCauseIsPrintedOnce(t *testing.T) {
 				code, output := f.runLikeCron(command)
 				require.NotZero(t, code, output)
 				require.Equal(t, 1, strings.Count(output, cause), output)
-				require.Contains(t, output, "affects 2 more tables")
+				require.Regexp(t, `t1, \S+t2`, output)
 			}
 
 			r := f.compactor("run", "--config", f.config, "--output", "json", f.ident[0]+".*")
@@ -126,7 +126,7 @@ func TestRun_NamesTablesNotReachedOnce(t *testing.T) {
 	f := &fixture{t: t, env: map[string]string{"COMPACTOR_CONFIG": config}}
 
 	r := f.compactor("run", "--all", "--max-duration", "1ns")
-	require.Contains(t, r.stdout, "2 tables: 2 deferred", r.stderr)
+	require.Contains(t, r.stdout, "2 tables: 2 left for the next run", r.stderr)
 	require.Contains(t, r.stdout, "Behind: not reached: watched.empty, watched.events\n")
 	require.Equal(t, 2, strings.Count(r.stdout+r.stderr, "watched."), "the tables have no section of their own")
 }

@@ -68,9 +68,9 @@ func TestSort_UsesTableSortOrder(t *testing.T) {
 	require.Len(t, tabletest.Files(t, f.load()), 1)
 	require.Equal(t, rows, tabletest.Rows(t, f.load()))
 
-	r = f.compactor("inspect", "--config", f.config, f.name())
+	r = f.compactor("inspect", "-v", "--config", f.config, f.name())
 	require.Contains(t, r.stdout, "1 of 1 file sorted")
-	require.Contains(t, r.stdout, "overlap depth 1.0 on average, 1 at most, by id desc nulls last")
+	require.Contains(t, r.stdout, "a lookup by id desc nulls last reads 1.0 files on average, and 1 at most")
 
 	r = f.compact()
 	require.Equal(t, 0, r.code, r.stderr)

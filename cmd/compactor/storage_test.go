@@ -98,7 +98,7 @@ func (l localTable) listedStorage() inspect.Storage {
 
 func holderKinds(s inspect.Storage) (kinds []string) {
 	for _, h := range s.Holders {
-		kinds = append(kinds, h.Label())
+		kinds = append(kinds, strings.TrimSpace(strings.TrimPrefix(h.Kind, inspect.HeldBySetting)+" "+h.Name))
 	}
 	return kinds
 }
@@ -120,7 +120,7 @@ func TestStorage_PredictionsMatchTheDisk(t *testing.T) {
 	require.Equal(t, l.bytesOnDisk(), recent.Total())
 	require.ElementsMatch(t, []string{"retention", "branch audit"}, holderKinds(recent))
 	require.Zero(t, recent.Reclaimable)
-	require.Contains(t, l.requireExit(0, "inspect watched.events"), "metadata.json files, orphans and dropped tables")
+	require.Contains(t, l.requireExit(0, "inspect -v watched.events"), "metadata.json files and unreferenced files in the table's location")
 	require.Zero(t, l.totals("run").ReclaimableBytes)
 
 	l.setProperties(iceberg.Properties{"compactor.expire.older-than": "0s"})
@@ -257,7 +257,7 @@ func TestHistory_ListsOurCommits(t *testing.T) {
 	require.NoError(t, l.tbl.Refresh(t.Context()))
 	require.Equal(t, l.tbl.CurrentSnapshot().ParentSnapshotID, second.ParentID)
 
-	want := fmt.Sprintf(`(?s)compact +\d+ +expired +6 → 1 .*manifests +%d +%d .*Total: 2 commits, 5 fewer files`, second.SnapshotID, *second.ParentID)
+	want := fmt.Sprintf(`(?s)^watched.events: 2 commits, 5 fewer files.*The record begins: 20.*compact +\d+ +expired +6 → 1 .*manifests +%d +%d `, second.SnapshotID, *second.ParentID)
 	require.Regexp(t, want, l.requireExit(0, "history watched.events"))
 	l.requireExit(2, "history watched.events --branch missing")
 }

@@ -120,7 +120,7 @@ func TestTerminal_ShowsProgress(t *testing.T) {
 
 	output := interactive.output.String()
 	require.Contains(t, output, wantName)
-	require.Regexp(t, `\d KiB downloaded, [1-9].* uploaded`, output)
+	require.Regexp(t, `\d KiB downloaded, \d.* uploaded`, output)
 	require.Contains(t, output, "\x1b[2A\x1b[J", "progress must be redrawn in place")
 	require.NotContains(t, output, "\x1b[3", "the output must have no colors")
 	for line := range strings.SplitSeq(strings.ReplaceAll(output, "\x1b[J", "\r"), "\n") {

@@ -139,7 +139,7 @@ func TestTTL_OverdueTableIsLoudUntilItIsFixed(t *testing.T) {
 	require.Regexp(t, `Behind: keeps rows past their retention: logs.events \(1 file\)`, r.stdout)
 	r = l.quietly("check")
 	require.Equal(t, 7, r.code)
-	require.Contains(t, r.stdout, "logs.events: intact, but keeps rows past their retention")
+	require.Contains(t, r.stdout, "logs.events: a person must act (intact, but keeps rows past their retention")
 	require.NotContains(t, r.stdout, "logs.clicks")
 	require.Contains(t, metrics(), `compactor_table_overdue{table="logs.events"} 1`)
 	require.Contains(t, metrics(), `compactor_check_table_overdue{table="logs.events"} 1`)

@@ -34,7 +34,7 @@ func TestTTL_Reports(t *testing.T) {
 	f := newThirtyDayTable(t)
 	last := fmt.Sprintf("snapshot %d is the last that has these rows", *history.Head(f.load()))
 	require.Equal(t, 2, f.compactor("ttl", "--config", f.config, "--all").code)
-	require.Regexp(t, `ttl +due: would drop 2 partitions`, f.textOf("inspect"))
+	require.Regexp(t, `ttl +would drop 2 partitions`, f.textOf("inspect"))
 
 	planned := f.textOf("ttl", "--dry-run")
 	require.Regexp(t, `would drop 2 partitions \(2 rows, [\d.]+ KiB\) with day before `, planned)

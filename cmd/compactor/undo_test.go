@@ -99,7 +99,7 @@ func (u *undoFixture) follow(commands []string) {
 // requireUndone requires that every snapshot is back, and stays readable through maintenance and a write.
 func (u *undoFixture) requireUndone() {
 	require.Equal(u.t, u.rows, u.readSnapshots())
-	require.Contains(u.t, u.mustRun("check", "--all-snapshots"), "intact (0 errors, 0 warnings)")
+	require.Contains(u.t, u.mustRun("check", "--all-snapshots"), ": intact\n")
 	u.mustRun("run", "--expire", "--orphans")
 	tabletest.AppendFiles(u.t, u.load(), 1, 1)
 	u.mustRun("orphans", "--older-than", "0s", "--"+riskFlag, "--grace-period", "0")
@@ -119,7 +119,16 @@ func TestUndo_FollowsTheGuide(t *testing.T) {
 
 	flags := regexp.MustCompile(`repair|--repoint-to|--discard-commit`)
 	require.Equal(t, []string{"repair", "--repoint-to", "repair", "--discard-commit"}, flags.FindAllString(strings.Join(commandsOfReport(report), "\n"), -1))
-	u.follow(commandsOfReport(report))
+
+	// The first command announces the second, and does not offer to go back.
+	commands := commandsOfReport(report)
+	repointed := u.compactor(shellWords(t, commands[0])...)
+	require.Zero(t, repointed.code, repointed.stdout)
+	require.Equal(t, commands[1:], commandsOfReport(repointed.stdout))
+	require.NotContains(t, repointed.stdout, "--repoint-to")
+	require.NotContains(t, repointed.stdout, "problem")
+
+	u.follow(commands[1:])
 	require.Empty(t, u.restore("--all-runs", "--dry-run").Expirations)
 	u.requireUndone()
 }
@@ -213,7 +222,7 @@ func TestUndo_NoAdviceForOrphans(t *testing.T) {
 	writeTextFile(t, strings.TrimPrefix(u.before.Location(), "file://")+"/metadata/snap-1-0-failed.avro", "stray")
 	run := u.runOnTable("orphans", "--older-than", "0s", "--"+riskFlag).step(t).Orphans.Trash.Run
 
-	require.Regexp(t, `^sales.orders\n  restore +restored 1 file \(5 B\)\n    run .*\n +kept until .*\n\nTotal`, u.mustRun("restore", "--run", run))
+	require.Regexp(t, `^sales.orders: done\n  restore +restored 1 file \(5 B\)\n    run .*\n +kept until .*\n\nTotal`, u.mustRun("restore", "--run", run))
 	require.Empty(t, u.restore().Expirations, "a listing restores nothing")
 }
 

@@ -88,7 +88,7 @@ func (r *Report) fixOrRestore(f Finding, restore string) string {
 		return r.fixOnBranch(f, *branch, restore)
 	}
 
-	discard := "drop any tags of the affected snapshots and expire them: " + r.command("expire")
+	discard := "drop any tags of the affected snapshots, and expire them once their retention has ended: " + r.command("expire")
 	if f.HidesFiles() {
 		discard = "drop any tags of the affected snapshots and expire them: " + r.command("repair") + expireBroken
 	}

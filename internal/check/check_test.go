@@ -17,6 +17,8 @@ import (
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/check"
+	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/store"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/storetest"
@@ -117,7 +119,7 @@ func TestTable_FindsEveryCorruption(t *testing.T) {
 					}
 					rep = f.check(check.Options{ReadData: 1})
 				}
-				require.Equal(t, check.Broken, rep.Status, rep.Text(true))
+				require.Equal(t, check.Broken, rep.Status, textOf(rep))
 				for _, got := range rep.Findings {
 					assert.Equal(t, []any{c.Kind, file, c.Repairable}, []any{got.Kind, got.File, got.Repairable}, got.Message)
 					assert.Contains(t, got.Fix, "compactor repair ns.t")
@@ -147,8 +149,8 @@ func TestTable_DescribesFindingAndIntactSnapshot(t *testing.T) {
 	got := rep.Findings[0]
 	assert.Equal(t, []check.Entry{{Manifest: file.Manifest, File: file.FilePath(), Sequence: 2}}, got.Entries)
 	assert.Equal(t, second, got.AddedBy.ID)
-	assert.Contains(t, rep.Text(false), "2 rows in partition p=b on main, audit")
-	assert.Contains(t, rep.Text(false), fmt.Sprint("main: broken; the newest intact snapshot is ", f.first))
+	assert.Contains(t, textOf(rep), "2 rows in partition p=b on main, audit")
+	assert.Contains(t, textOf(rep), fmt.Sprint("main: broken; the newest intact snapshot is ", f.first))
 	assert.Contains(t, f.check(check.Options{Ref: "audit"}).Findings[0].Fix, "compactor repair ns.t --branch audit --drop-missing-files")
 
 	victim.Remove(file.Manifest)
@@ -218,7 +220,7 @@ func TestTable_FailedRequestsAreNotErrors(t *testing.T) {
 					return nil
 				}
 				rep := f.check(check.Options{ReadData: 1})
-				assert.Equal(t, check.Incomplete, rep.Status, "%s %s: %s", op, suffix, rep.Text(true))
+				assert.Equal(t, check.Incomplete, rep.Status, "%s %s: %s", op, suffix, textOf(rep))
 			}
 		}
 	}
@@ -258,7 +260,7 @@ func TestTable_LargeTable(t *testing.T) {
 	}
 	rep := f.check(check.Options{Memory: 128 << 10})
 	assert.Less(t, len(rep.Findings), 100)
-	assert.Contains(t, rep.Text(false), "too many findings")
+	assert.Contains(t, textOf(rep), "too many findings")
 }
 
 func TestTable_FailedCommitIsAWarning(t *testing.T) {
@@ -288,6 +290,10 @@ func TestTable_AcceptsMissingCountsAndOtherFormats(t *testing.T) {
 	})
 
 	rep := f.checkLatest()
-	assert.Equal(t, check.Intact, rep.Refs[0].Status, rep.Text(true))
+	assert.Equal(t, check.Intact, rep.Refs[0].Status, textOf(rep))
 	assert.Contains(t, rep.NotChecked, "the contents of ORC, Avro and encrypted files")
+}
+
+func textOf(r check.Report) string {
+	return report.FormatChecks(report.Checks{Outcomes: []report.CheckedTable{{Report: r}}}, false, layout.Options{})
 }

@@ -118,7 +118,7 @@ func InSameDirectory(a, b string) bool {
 
 // UpdatedAt formats the time of a version's commit.
 func UpdatedAt(meta table.Metadata) string {
-	return time.UnixMilli(meta.LastUpdatedMillis()).UTC().Format(time.RFC3339)
+	return textfmt.ExactTime(time.UnixMilli(meta.LastUpdatedMillis()))
 }
 
 // version is a readable metadata file.

@@ -2,6 +2,7 @@ package check
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -139,6 +140,9 @@ type Finding struct {
 	needsData        bool // a repair must read data files to find the true values
 }
 
+// FollowsCurrentFile reports whether File is a metadata file that directly follows the table's current one.
+func (f Finding) FollowsCurrentFile() bool { return f.mayHaveFailed }
+
 // Entry identifies a live manifest entry.
 type Entry struct {
 	Manifest string `json:"manifest"`
@@ -163,6 +167,18 @@ type Snapshot struct {
 	Engine string     `json:"engine,omitempty"`
 
 	mayBeReplay bool // see writer.Traits.MayReplay
+}
+
+// String returns the snapshot's ID, time and engine.
+func (s Snapshot) String() string {
+	switch {
+	case s.At == nil:
+		return fmt.Sprintf("%d (expired)", s.ID)
+	case s.Engine == "":
+		return fmt.Sprintf("%d (%s)", s.ID, textfmt.ExactTime(*s.At))
+	default:
+		return fmt.Sprintf("%d (%s, %s)", s.ID, textfmt.ExactTime(*s.At), s.Engine)
+	}
 }
 
 // Ref is the result for the head of a branch or tag.

@@ -3,7 +3,6 @@ package commit_test
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
 	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/result"
 	"compactor/internal/step/compact"
 	"compactor/internal/store/tableio"
@@ -97,9 +97,8 @@ func TestCompact_BeforeRoundStopsStep(t *testing.T) {
 		require.Equal(t, 5, rep.GroupsLeft)
 		require.Equal(t, rep.Before.Bytes-rep.Rewritten.BytesIn, rep.BytesLeft)
 
-		var text strings.Builder
-		require.NoError(t, report.Write(&text, result.Run{Tables: []result.Table{{Steps: []result.Step{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}, report.TextOptions{}))
-		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text.String())
+		text := report.FormatRun(result.Run{Tables: []result.Table{{Steps: []result.Step{rep}}, {Status: outcome.Deferred, Reason: "no time"}}}, layout.Options{})
+		require.Regexp(t, `Left for the next run: 5 files \(.*\) in 5 groups to compact, 1 table not reached`, text)
 	}
 }
 

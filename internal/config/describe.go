@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"text/tabwriter"
 )
 
@@ -12,6 +14,13 @@ type Entry struct {
 	Key    string `json:"key"`
 	Value  string `json:"value"`
 	Origin Origin `json:"origin"`
+}
+
+func (e Entry) isDefault() bool { return e.Origin.Kind == FromDefault }
+
+// isPolicy reports whether the entry belongs to the policy of some tables, which Document.Policy resolves for one.
+func (e Entry) isPolicy() bool {
+	return strings.HasPrefix(e.Key, "defaults.") || strings.HasPrefix(e.Key, "tables[")
 }
 
 // Document is the printable form of a Config.
@@ -24,6 +33,9 @@ type Document struct {
 	Policy     []Entry  `json:"policy,omitempty"`
 	Warnings   []string `json:"warnings,omitempty"`
 	Error      string   `json:"error,omitempty"` // Why the table's policy is invalid.
+
+	// OmitsDefaults limits the text to the settings that apply to Table and are not left at their defaults.
+	OmitsDefaults bool `json:"-"`
 }
 
 // Describe returns every effective value, redacted, with its origin. If table is not empty, it also
@@ -49,10 +61,17 @@ func (d Document) WriteText(w io.Writer) error {
 	if d.Discovered != "" {
 		_, _ = fmt.Fprintf(tw, "Using %s\n\n", d.Discovered)
 	}
+	if d.OmitsDefaults {
+		d.Values = slices.DeleteFunc(slices.Clone(d.Values), func(e Entry) bool { return e.isDefault() || e.isPolicy() })
+		d.Policy = slices.DeleteFunc(slices.Clone(d.Policy), Entry.isDefault)
+	}
 	rows("KEY", d.Values)
-	if d.Table != "" {
+	if d.Table != "" && len(d.Policy) > 0 {
 		_, _ = fmt.Fprint(tw, "\t\t\n")
 		rows("POLICY OF "+d.Table, d.Policy)
+	}
+	if d.OmitsDefaults {
+		_, _ = fmt.Fprintf(tw, "\nAll other settings of %s have their defaults, which -v lists.\n", d.Table)
 	}
 	if err := tw.Flush(); err != nil {
 		return fmt.Errorf("write configuration: %w", err)

@@ -47,7 +47,7 @@ func (c *Config) Summary() string {
 	if c.Discovery.PyIcebergCatalog != "" || c.Discovery.fromColdFront {
 		return c.Discovery.String()
 	}
-	return fmt.Sprintf("%s (%s format)", cmp.Or(c.Path, "environment and flags"), Format)
+	return cmp.Or(c.Path, "environment and flags")
 }
 
 // missingCatalogAdvice returns the end of the error for a configuration without a catalog.

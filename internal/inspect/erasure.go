@@ -1,7 +1,5 @@
 package inspect
 
-import "strings"
-
 // Erasure adds up the periods after which a deleted row should be gone from storage. It describes the table's policy, and
 // is no evidence that any row is gone.
 type Erasure struct {
@@ -15,20 +13,4 @@ type Erasure struct {
 type ErasurePeriod struct {
 	Duration string `json:"duration"`
 	Reason   string `json:"reason"` // usually the key of a setting
-}
-
-// Sum formats the total and its periods.
-func (e Erasure) Sum() string {
-	var terms []string
-	for _, p := range e.Periods {
-		terms = append(terms, p.Duration+" ("+p.Reason+")")
-	}
-	return "deleted rows should be gone after " + e.Total + ": " + strings.Join(terms, " + ")
-}
-
-func (e Erasure) write(p *textLayout) {
-	p.addLine("erasure", "%s", e.Sum())
-	for _, delay := range e.Delays {
-		p.addLine("  longer", "%s", delay)
-	}
 }

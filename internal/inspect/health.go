@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"compactor/internal/iceberg/sortorder"
+	"compactor/internal/result"
 )
 
 // Health describes the state of a table. Sizes are in bytes.
@@ -115,7 +116,7 @@ type Snapshots struct {
 	Ages   []AgeBucket `json:"ages"`
 	Refs   []Ref       `json:"refs"`
 	// WrittenBytes and RewrittenBytes are the bytes added by writers and by compactions in the
-	// retained snapshots. Their ratio is the write amplification.
+	// retained snapshots.
 	WrittenBytes   int64 `json:"written_bytes"`
 	RewrittenBytes int64 `json:"rewritten_bytes"`
 }
@@ -214,4 +215,12 @@ type StepPrediction struct {
 	Disabled bool `json:"disabled,omitempty"`
 	// NeglectedFiles counts the small files that stay until a setting changes.
 	NeglectedFiles int `json:"neglected_files,omitempty"`
+
+	// IfEnabled says what the step would do with its flag of the run command. It is empty if the step is enabled, would have
+	// no work, or if the table opts out.
+	IfEnabled  string         `json:"-"`
+	IsOptedOut bool           `json:"-"` // a setting of this table disables the step
+	IsSkipped  bool           `json:"-"` // the step does not apply to the table
+	IsOverdue  bool           `json:"-"` // a retention policy is not met; Notes has the cause and the fix
+	Dropped    result.Dropped `json:"-"` // by ttl
 }

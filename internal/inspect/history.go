@@ -1,26 +1,30 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/history"
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/parallel"
+	"compactor/internal/result"
 	"compactor/internal/tablename"
 	"compactor/internal/textfmt"
 )
+
+// Histories is the recent history of several tables.
+type Histories struct {
+	Since    time.Time `json:"since"` // the tables list no earlier commit or removal
+	ExitCode int       `json:"exit_code"`
+	Tables   []History `json:"tables"`
+	Failed   []Failure `json:"failed,omitempty"`
+}
 
 // History lists the commits of compactor that a branch still has, and the removals that the trash still holds.
 type History struct {
@@ -32,6 +36,8 @@ type History struct {
 	Removals  []Removal `json:"removals"` // of the whole table, oldest first
 	// LastChange is the time of the latest commit or removal, even if the lists start later.
 	LastChange time.Time `json:"last_change,omitzero"`
+	// RecordBegins is the time of the branch's oldest snapshot, if commits of the requested period may have expired before it.
+	RecordBegins time.Time `json:"record_begins,omitzero"`
 	// UndoTTL is the command that gets the rows of the last drop back. It is set if the drop can still be undone.
 	UndoTTL string `json:"undo_ttl_command,omitempty"`
 }
@@ -44,7 +50,7 @@ type Commit struct {
 	RunID      string    `json:"run_id"`
 	Before     *Size     `json:"before,omitempty"`
 	After      *Size     `json:"after,omitempty"`
-	// RecordsDropped counts the records of the data files that ttl has removed, including deleted rows.
+	// RecordsDropped counts the records of the data files that ttl or a repair has removed, including deleted rows.
 	RecordsDropped int64 `json:"records_dropped,omitempty"`
 
 	// ParentID is the snapshot to which a rollback of the commit returns, unless it has expired.
@@ -59,7 +65,8 @@ type Size struct {
 	Bytes       int64 `json:"bytes"` // of both kinds of file
 }
 
-func (s Size) files() int64 { return s.DataFiles + s.DeleteFiles }
+// Files returns the number of data and delete files.
+func (s Size) Files() int64 { return s.DataFiles + s.DeleteFiles }
 
 // recordedSize returns the totals in a snapshot's summary, or nil. They are optional, and DuckDB records no bytes.
 func recordedSize(s *table.Snapshot) *Size {
@@ -162,6 +169,9 @@ func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History
 	var ours []*table.Snapshot
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		h.Snapshots++
+		if parent := s.ParentSnapshotID; parent != nil && tbl.SnapshotByID(*parent) == nil && s.TimestampMs > since.UnixMilli() {
+			h.RecordBegins = time.UnixMilli(s.TimestampMs).UTC()
+		}
 		if history.StepOf(s) != "" && s.Summary.Properties[history.KeyGuard] == "" && isListed(time.UnixMilli(s.TimestampMs).UTC()) {
 			ours = append(ours, s)
 		}
@@ -178,6 +188,8 @@ func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History
 		}
 		if history.DropsPartitions(s) {
 			c.RecordsDropped = history.Count(s, "deleted-records")
+		} else if c.Step == result.StepRepair {
+			c.RecordsDropped = max(0, history.Count(s, "deleted-records")-history.Count(s, "added-records"))
 		}
 		h.Commits = append(h.Commits, c)
 	}
@@ -191,60 +203,9 @@ func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History
 	return h, errors.Join(err, trashErr)
 }
 
-// WriteText writes one line for each commit, their combined effect, and one line for each removal.
-func (h History) WriteText(w io.Writer, o TextOptions) error {
-	text := fmt.Sprintf("%s: branch %s has %s, none by compactor\n",
-		tablename.Escape(h.Table), tablename.Escape(cmp.Or(h.Branch, table.MainBranch)), textfmt.Count(h.Snapshots, "snapshot"))
-	if len(h.Commits) > 0 {
-		text = formatGrid(h.columns(), o) + "\n" + h.total() + "\n"
-	}
-	if h.UndoTTL != "" {
-		text += "To get the rows of the last drop back, run: " + h.UndoTTL + "\n"
-	}
-	if len(h.Removals) > 0 {
-		text += "\n" + formatGrid(removalColumns(h.Removals), o)
-	}
-	if _, err := io.WriteString(w, text); err != nil {
-		return fmt.Errorf("write history: %w", err)
-	}
-	return nil
-}
-
-const minuteLayout = "2006-01-02 15:04"
-
-func (h History) columns() []column {
-	arrow := func(title string, dropOrder int, format func(Size) string) column {
-		return column{dropOrder: dropOrder, cells: cellsOf(title, h.Commits, func(c Commit) string {
-			if c.After == nil {
-				return "?"
-			}
-			return format(*c.Before) + " → " + format(*c.After)
-		})}
-	}
-	return []column{
-		{alignLeft: true, cells: cellsOf("TIME (UTC)", h.Commits, func(c Commit) string { return c.At.Format(minuteLayout) })},
-		{alignLeft: true, cells: cellsOf("STEP", h.Commits, func(c Commit) string { return tablename.Escape(c.Step) })},
-		{alignLeft: true, cells: cellsOf("SNAPSHOT", h.Commits, func(c Commit) string { return strconv.FormatInt(c.SnapshotID, 10) })},
-		{alignLeft: true, cells: cellsOf("PARENT", h.Commits, Commit.parent)},
-		arrow("FILES", 1, func(s Size) string { return humanize.Comma(s.files()) }),
-		arrow("SIZE", 2, func(s Size) string { return textfmt.Bytes(s.Bytes) }),
-	}
-}
-
-func (c Commit) parent() string {
-	switch {
-	case c.ParentID == nil:
-		return "-"
-	case c.HasParentExpired:
-		return "expired"
-	default:
-		return strconv.FormatInt(*c.ParentID, 10)
-	}
-}
-
-// effect returns the size after the last commit, and what it would be without the listed commits. The difference omits the
+// Effect returns the size after the last commit, and what it would be without the listed commits. The difference omits the
 // commits of other writers. isKnown is false if there are no commits, or if a size is unknown.
-func (h History) effect() (before, after Size, isKnown bool) {
+func (h History) Effect() (before, after Size, isKnown bool) {
 	for _, c := range h.Commits {
 		if c.After == nil {
 			return before, after, false
@@ -255,27 +216,6 @@ func (h History) effect() (before, after Size, isKnown bool) {
 		after = *c.After
 	}
 	return before, after, len(h.Commits) > 0
-}
-
-func (h History) total() string {
-	before, after, isKnown := h.effect()
-	if !isKnown {
-		return "Total: " + textfmt.Count(len(h.Commits), "commit")
-	}
-	return describeEffect(len(h.Commits), before.files()-after.files(), before.Bytes-after.Bytes)
-}
-
-// describeEffect sums up commits that have saved the given numbers of files and bytes, which may be negative.
-func describeEffect(commits int, files, bytes int64) string {
-	fewer := textfmt.Count(files, "fewer file")
-	less := textfmt.Bytes(bytes) + " less"
-	if files < 0 {
-		fewer = textfmt.Count(-files, "more file")
-	}
-	if bytes < 0 {
-		less = textfmt.Bytes(-bytes) + " more"
-	}
-	return fmt.Sprintf("Total: %s, %s, %s live data", textfmt.Count(commits, "commit"), fewer, less)
 }
 
 // Point is the size of a table after a commit.
@@ -294,7 +234,7 @@ func HistoryPoints(ctx context.Context, tbl *table.Table) (points []Point) {
 	sizes, _ := sizesOf(ctx, tbl, snapshots) // An unreadable snapshot only shortens the plots.
 	for _, s := range snapshots {
 		if size := sizes[s.SnapshotID]; size != nil {
-			points = append(points, Point{time.UnixMilli(s.TimestampMs).UTC(), size.files(), size.Bytes})
+			points = append(points, Point{time.UnixMilli(s.TimestampMs).UTC(), size.Files(), size.Bytes})
 		}
 	}
 	slices.Reverse(points)

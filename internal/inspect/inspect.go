@@ -129,11 +129,10 @@ func (c *healthCollector) specNote() string {
 
 	var notes []string
 	if moving > 0 {
-		notes = append(notes, "an older partition spec applies to "+textfmt.Count(moving, "data file")+"; compaction moves the files that it rewrites to the current spec")
+		notes = append(notes, textfmt.CountIrregular(moving, "file has", "files have")+" the old partitioning; compaction repartitions the files that it rewrites")
 	}
 	if staying > 0 {
-		notes = append(notes, "an older partition spec with larger partitions applies to "+textfmt.Count(staying, "data file")+
-			"; only compact --rewrite-all moves them to the current spec, which multiplies them")
+		notes = append(notes, planner.OldPartitioningAdvice(int64(staying)))
 	}
 	return strings.Join(notes, "; ")
 }

@@ -79,9 +79,9 @@ func TestTable_CountsFilesOfOlderSpecs(t *testing.T) {
 	h := inspect(e.AppendSeries(2, 1))
 	require.EqualValues(t, 2, h.Data.OlderSpecFiles)
 	require.Len(t, h.Notes, 1)
-	require.Contains(t, h.Notes[0], "2 data files; only compact --rewrite-all")
+	require.Contains(t, h.Notes[0], "2 files have the old partitioning; `compact --rewrite-all` repartitions them")
 
 	// A run moves the files of a finer spec.
 	coarser := e.Commit(func(tx *table.Transaction) { require.NoError(t, tx.UpdateSpec(true).RemoveField("bucket").Commit()) })
-	require.Equal(t, []string{"an older partition spec applies to 1 data file; compaction moves the files that it rewrites to the current spec"}, inspect(coarser).Notes)
+	require.Equal(t, []string{"1 file has the old partitioning; compaction repartitions the files that it rewrites"}, inspect(coarser).Notes)
 }

@@ -7,12 +7,9 @@ import (
 	"time"
 
 	"github.com/apache/iceberg-go/table"
-	"github.com/dustin/go-humanize"
 
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/store/tableio"
-	"compactor/internal/tablename"
-	"compactor/internal/textfmt"
 	"compactor/internal/trash"
 )
 
@@ -28,7 +25,7 @@ type Removal struct {
 
 // Values of Removal.Kind.
 const (
-	removedExpired  = "expired" // the files of expired snapshots
+	RemovedExpired  = "expired" // the files of expired snapshots
 	removedOrphans  = "orphans"
 	removedMetadata = "metadata" // only old or discarded metadata.json files
 )
@@ -61,7 +58,7 @@ func listRemovals(ctx context.Context, tbl *table.Table) ([]Removal, error) {
 			byRun[f.Run] = r
 		}
 		if r.Kind == removedMetadata && !metadatafile.IsName(f.Path) {
-			r.Kind = removedExpired
+			r.Kind = RemovedExpired
 		}
 		r.Files++
 		r.Bytes += f.Bytes
@@ -71,20 +68,4 @@ func listRemovals(ctx context.Context, tbl *table.Table) ([]Removal, error) {
 		removals = append(removals, *byRun[run])
 	}
 	return removals, err
-}
-
-func removalColumns(removals []Removal) []column {
-	return []column{
-		{alignLeft: true, dropOrder: 1, cells: cellsOf("TIME (UTC)", removals, func(r Removal) string { return r.At.Format(minuteLayout) })},
-		{alignLeft: true, cells: cellsOf("REMOVED", removals, func(r Removal) string { return r.Kind })},
-		{dropOrder: 2, cells: cellsOf("FILES", removals, func(r Removal) string { return humanize.Comma(r.Files) })},
-		{dropOrder: 3, cells: cellsOf("SIZE", removals, func(r Removal) string { return textfmt.Bytes(r.Bytes) })},
-		{alignLeft: true, dropOrder: 4, cells: cellsOf("KEPT UNTIL", removals, func(r Removal) string {
-			if r.Due.IsZero() {
-				return "?"
-			}
-			return r.Due.Format(minuteLayout)
-		})},
-		{alignLeft: true, cells: cellsOf("RUN IN THE TRASH", removals, func(r Removal) string { return tablename.Escape(r.Run) })},
-	}
 }

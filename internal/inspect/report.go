@@ -14,6 +14,14 @@ type Report struct {
 	Error    string         `json:"error,omitempty"` // failure to write the HTML report
 }
 
+// Failure is a table that could not be inspected.
+type Failure struct {
+	Table string `json:"table"`
+	Error string `json:"error"`
+	// Cause is equal for tables that failed for the same cause. It is empty if that is unknown.
+	Cause string `json:"-"`
+}
+
 // SkippedTable is a table that --all or a glob selected, but that lacks the branch or has another limitation.
 type SkippedTable struct {
 	Table  string `json:"table"`

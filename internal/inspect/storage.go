@@ -46,24 +46,25 @@ type Holder struct {
 	Bytes int64  `json:"bytes"`
 }
 
+// The kinds of holders, besides branches and tags.
 const (
 	heldByCurrent   = "current" // reported as Storage.Live
-	heldByRetention = "retention"
-	heldByStream    = "stream"
-	heldBySetting   = "setting"
-	heldOutside     = "outside"
-	heldByTrash     = "trash"
+	HeldByRetention = "retention"
+	HeldByStream    = "stream"
+	HeldBySetting   = "setting"
+	HeldOutside     = "outside"
+	HeldByTrash     = "trash"
 	heldByNothing   = ""
 
 	// Only a listing finds these.
-	heldByCheck    = "blocked"
-	heldAsMetadata = "metadata-log"
-	heldAsOrphans  = "orphans"
-	heldByDropped  = "dropped-tables"
-	heldAsOther    = "other"
+	HeldByCheck    = "blocked"
+	HeldAsMetadata = "metadata-log"
+	HeldAsOrphans  = "orphans"
+	HeldByDropped  = "dropped-tables"
+	HeldAsOther    = "other"
 )
 
-const omittedFiles = "metadata.json files, orphans and dropped tables"
+const omittedFiles = "metadata.json files and unreferenced files in the table's location"
 
 // Listing is the result of dry runs of expiration and orphan removal.
 type Listing struct {
@@ -80,15 +81,15 @@ func (s *Storage) AddListing(l Listing) {
 		return
 	}
 
-	if i := slices.IndexFunc(s.Holders, func(h Holder) bool { return h.Kind == heldByTrash }); i >= 0 {
+	if i := slices.IndexFunc(s.Holders, func(h Holder) bool { return h.Kind == HeldByTrash }); i >= 0 {
 		s.Holders[i].Bytes -= l.Purged
 	}
 	s.setHolders(append(s.Holders,
-		Holder{Kind: heldByCheck, Bytes: s.Reclaimable - (l.Expired - u.Expiring)},
-		Holder{Kind: heldAsMetadata, Bytes: u.TableMetadata},
-		Holder{Kind: heldAsOrphans, Bytes: u.Orphans - u.Expiring - l.Orphans},
-		Holder{Kind: heldByDropped, Bytes: u.DroppedTables},
-		Holder{Kind: heldAsOther, Bytes: u.Other},
+		Holder{Kind: HeldByCheck, Bytes: s.Reclaimable - (l.Expired - u.Expiring)},
+		Holder{Kind: HeldAsMetadata, Bytes: u.TableMetadata},
+		Holder{Kind: HeldAsOrphans, Bytes: u.Orphans - u.Expiring - l.Orphans},
+		Holder{Kind: HeldByDropped, Bytes: u.DroppedTables},
+		Holder{Kind: HeldAsOther, Bytes: u.Other},
 	))
 	s.Reclaimable = l.Expired + l.Orphans + l.Purged
 	s.Listed = u
@@ -188,7 +189,7 @@ func (t *storageTally) addOlderSnapshots(ctx context.Context, tbl *table.Table, 
 	}
 }
 
-// groupSnapshots sets holders, and returns the snapshots of each but the last, which is heldOutside.
+// groupSnapshots sets holders, and returns the snapshots of each but the last, which is HeldOutside.
 // The first holder is the current snapshot.
 func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]table.Snapshot) {
 	grouped := map[int64]bool{}
@@ -216,11 +217,11 @@ func (t *storageTally) groupSnapshots(tbl *table.Table, o Options) (groups [][]t
 		}
 		add(Holder{Kind: string(ref.SnapshotRefType), Name: name}, head, func(id int64) bool { return !o.Expiring[id] })
 	}
-	add(Holder{Kind: heldBySetting, Name: o.BlockedBy}, all, func(int64) bool { return o.BlockedBy != "" })
-	add(Holder{Kind: heldByRetention}, all, func(id int64) bool { return !o.Expiring[id] && !o.ForStreams[id] })
-	add(Holder{Kind: heldByStream}, all, func(id int64) bool { return !o.Expiring[id] })
+	add(Holder{Kind: HeldBySetting, Name: o.BlockedBy}, all, func(int64) bool { return o.BlockedBy != "" })
+	add(Holder{Kind: HeldByRetention}, all, func(id int64) bool { return !o.Expiring[id] && !o.ForStreams[id] })
+	add(Holder{Kind: HeldByStream}, all, func(id int64) bool { return !o.Expiring[id] })
 	add(Holder{Kind: heldByNothing}, all, func(int64) bool { return true })
-	t.holders = append(t.holders, Holder{Kind: heldOutside})
+	t.holders = append(t.holders, Holder{Kind: HeldOutside})
 	return groups
 }
 
@@ -281,7 +282,7 @@ func (t *storageTally) finish(ctx context.Context, tbl *table.Table) Storage {
 		out.Reason = err.Error()
 	}
 
-	out.setHolders(append(t.holders, Holder{Kind: heldByTrash, Bytes: trash}))
+	out.setHolders(append(t.holders, Holder{Kind: HeldByTrash, Bytes: trash}))
 	return out
 }
 

@@ -142,7 +142,7 @@ func writeCompact(line lineFunc, s result.Step) {
 
 	if s.Rewritten.FilesIn > 0 {
 		c := s.Rewritten
-		if !strings.Contains(stepSummary(s), s.Reason) {
+		if !strings.Contains(stepRow(s, false).Text, s.Reason) {
 			line("groups", "%s", s.Reason)
 		}
 		if s.Status != outcome.Done {
@@ -162,10 +162,14 @@ func writeCompact(line lineFunc, s result.Step) {
 	if p == nil {
 		return
 	}
-	line("plan", "%s in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "commit"))
+	line("plan", "%s of files in about %s", textfmt.Count(p.Total.Groups, "group"), textfmt.Count(p.EstimatedRounds, "commit"))
 	if p.IsSampled {
 		line("opened", "a sample of %s; a real run may skip others that it cannot read", textfmt.Count(p.FilesOpened, "file"))
 	}
+}
+
+func writeGroups(line lineFunc, p *result.Plan) {
+	line("snapshot", "%d", p.SnapshotID)
 	for i, g := range p.Groups {
 		source, outputs := cmp.Or(g.Partition, "unpartitioned"), textfmt.Count(g.Outputs, "file")
 		if g.Repartitions {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -27,7 +26,7 @@ func expireReason(s result.Step) string {
 		// The other snapshots that stay follow from the retention, or are named by expireNotes.
 		return reason + countClause("; expire.retain_last keeps %s", e.KeptByCount, "old snapshot")
 	case result.WaitingForBatch:
-		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; to expire them now, run compactor expire"
+		return countOfTotal(e.Waiting, e.Retained, "snapshot") + " will expire in a larger batch within a day; to expire them now, run compactor expire on the table"
 	case result.ExpirationPlanned:
 		reason := "would expire " + countOfTotal(len(e.Snapshots), len(e.Snapshots)+e.Retained, "snapshot")
 		if files.LeftCode == result.LeftOnRequest {
@@ -137,7 +136,7 @@ func writeExpire(line lineFunc, s result.Step) {
 			line("", "and %d more", len(e.Snapshots)-maxListLines)
 			break
 		}
-		line(verb, "snapshot %d (%s, %s)", snap.ID, snap.Committed.Format(time.RFC3339), snap.Operation)
+		line(verb, "snapshot %d (%s, %s)", snap.ID, textfmt.ExactTime(snap.Committed), snap.Operation)
 	}
 	for _, ref := range e.Refs {
 		line(verb, "ref %s", ref)

@@ -16,7 +16,7 @@ func manifestsReason(s result.Step) (reason string) {
 			reason = fmt.Sprintf("too few small manifests to merge (%d of %d may match %q)", m.Matching, m.Before, m.Where)
 		}
 		if m.Waiting > 0 {
-			reason += fmt.Sprintf("; to eliminate %d now, run compactor manifests", m.Waiting)
+			reason += fmt.Sprintf("; to eliminate %d now, run compactor manifests on the table", m.Waiting)
 		}
 		if m.Unwritable > 0 {
 			reason += fmt.Sprintf("; %d cannot be rewritten", m.Unwritable)

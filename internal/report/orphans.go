@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -19,7 +18,7 @@ func orphansReason(s result.Step, err error) string {
 	r := s.Orphans
 	switch s.Code {
 	case result.SearchNotDue:
-		return "the next search for orphans is due at " + r.NextSearch.Format(time.RFC3339) + "; to search now, run compactor orphans"
+		return "the next search for orphans is due on " + textfmt.Time(r.NextSearch) + "; to search now, run compactor orphans on the table"
 	case result.NoOrphans:
 		return "no orphans found (" + textfmt.Count(r.Listed, "file") + " checked)" + orphanNotes(r)
 	case result.OrphansPlanned:
@@ -102,7 +101,7 @@ func writeOrphans(line lineFunc, r *result.Orphans) {
 		line("trash run", "%s", r.Trash.Run)
 	}
 	for _, f := range r.Files {
-		line("orphan", "%s (%s, %s)", f.Path, textfmt.Bytes(f.Bytes), f.Modified.Format(time.RFC3339))
+		line("orphan", "%s (%s, %s)", f.Path, textfmt.Bytes(f.Bytes), textfmt.ExactTime(f.Modified))
 	}
 	if len(r.Files) == result.MaxPaths && r.Found > result.MaxPaths {
 		line("", "and %s more, which the debug log lists", n(r.Found-result.MaxPaths))

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -29,7 +28,7 @@ func Explain(s *result.Step, checkCommand string, err error) error {
 	}
 	s.Notes = append(s.Notes, ttlNotes(s.TTL)...)
 	for _, o := range s.Overdue {
-		s.Notes = append(s.Notes, check.DescribeOverdue(o)+": "+o.Cause+"; "+o.Fix)
+		s.Notes = append(s.Notes, describeOverdue(o)+": "+o.Cause+"; "+o.Fix)
 	}
 
 	if s.Code == result.Interrupted {
@@ -60,7 +59,7 @@ func reasonOf(s result.Step, err error) string {
 	case s.Code == result.NoSnapshot:
 		return "the table has no snapshot"
 	case s.Code == result.TableUnchanged:
-		return s.Detail + " (unchanged since " + s.UnchangedSince.Format(time.RFC3339) + ")"
+		return s.Detail + " (unchanged since " + textfmt.Time(s.UnchangedSince) + ")"
 	case s.Code == result.StepDisabled:
 		return disabledReason(s)
 	case notStartedReason(s.Code) != "":

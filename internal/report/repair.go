@@ -1,8 +1,6 @@
 package report
 
 import (
-	"time"
-
 	"compactor/internal/outcome"
 	"compactor/internal/result"
 	"compactor/internal/textfmt"
@@ -24,7 +22,7 @@ func writeRepair(line lineFunc, s result.Step, verbose bool) {
 			line("", "and %d more (use --verbose)", len(s.Repair.GivenUp)-i)
 			break
 		}
-		line("gives up", "%s, committed at %s", c.Description, c.Committed.Format(time.RFC3339))
+		line("gives up", "%s, committed at %s", c.Description, textfmt.ExactTime(c.Committed))
 	}
 	for _, note := range s.Repair.Notes {
 		line("note", "%s", note)
@@ -32,10 +30,11 @@ func writeRepair(line lineFunc, s result.Step, verbose bool) {
 	if s.Repair.Operation != "" && s.Status != outcome.Planned {
 		line("snapshot", "%s -> %s (%s)", formatSnapshotID(s.Rounds[0].Parent), formatSnapshotID(s.SnapshotAfter), s.Repair.Operation)
 	}
+	if s.Repair.NextCommand != "" {
+		line("next", "the metadata file that the table leaves would look like a lost commit, so discard it:")
+		line(commandLabel, "%s", s.Repair.NextCommand)
+	}
 }
-
-// commandLabel marks a line that is not wrapped, so that it can be pasted into a shell.
-const commandLabel = "command"
 
 func writeRepairProblems(line lineFunc, label string, problems []result.Problem, verbose bool) {
 	for i, p := range problems {
@@ -59,7 +58,7 @@ func writeRepairProblems(line lineFunc, label string, problems []result.Problem,
 			case v.ID == "":
 				line("  recoverable", "probably: it has a delete marker, but listing its versions requires s3:ListBucketVersions")
 			default:
-				line("  recoverable", "version %s (%s, %s)", v.ID, textfmt.Bytes(v.Bytes), v.Modified.Format(time.RFC3339))
+				line("  recoverable", "version %s (%s, %s)", v.ID, textfmt.Bytes(v.Bytes), textfmt.ExactTime(*v.Modified))
 			}
 			line("  "+commandLabel, "%s", v.Command)
 		}

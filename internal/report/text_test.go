@@ -1,6 +1,7 @@
 package report
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,24 +13,24 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/outcome"
 	"compactor/internal/planner"
+	"compactor/internal/report/layout"
 	"compactor/internal/result"
 	"compactor/internal/store"
 )
 
 func TestReport_ExpiredOnlyAfterCommit(t *testing.T) {
 	for committed, verb := range map[bool]string{false: "expires", true: "expired"} {
-		var text strings.Builder
-		require.NoError(t, Write(&text, result.Run{Tables: []result.Table{{Table: "db.events", Steps: []result.Step{{
+		text := FormatRun(result.Run{Tables: []result.Table{{Table: "db.events", Steps: []result.Step{{
 			Step: "expire", Status: outcome.Failed,
 			Expire: &result.Expire{Snapshots: []result.ExpiredSnapshot{{ID: 7}}},
 			Rounds: []result.Round{{Committed: committed}},
-		}}}}}, TextOptions{Verbose: true}))
-		assert.Regexp(t, `(?m)^    `+verb+` +snapshot 7 `, text.String())
+		}}}}}, layout.Options{Verbose: true})
+		assert.Regexp(t, `(?m)^    `+verb+` +snapshot 7 `, text)
 	}
 }
 
 func TestReport_Render(t *testing.T) {
-	report := result.Run{Tables: []result.Table{{Table: "db.events", Steps: []result.Step{
+	report := result.Run{Tables: []result.Table{{Table: "db.events", ExitCode: 1, Steps: []result.Step{
 		{
 			Step: result.StepCompact, Status: outcome.Done, Before: result.TableSize{Files: 1200}, SnapshotAfter: new(int64(987)),
 			Rewritten: result.Change{FilesIn: 1200, FilesOut: 1, BytesIn: 2048, BytesOut: 1024},
@@ -38,28 +39,26 @@ func TestReport_Render(t *testing.T) {
 		},
 		{Step: result.StepExpire, Status: outcome.Failed, Reason: "access denied", Expire: &result.Expire{Snapshots: []result.ExpiredSnapshot{{ID: 7}}}},
 	}}}}
-	render := func(opts TextOptions) string {
-		var b strings.Builder
-		require.NoError(t, Write(&b, report, opts))
-		return b.String()
+	render := func(opts layout.Options) string {
+		return FormatRun(report, opts)
 	}
 
-	assert.Equal(t, `db.events
+	assert.Equal(t, `db.events: a person must act (exit code 1)
   compact  rewrote 1,200 files (2.0 KiB) into 1 file (1.0 KiB)
   expire   failed: access denied
 
 Total: 1,200 files compacted; took 0s
-`, render(TextOptions{}))
+`, render(layout.Options{}))
 
 	for _, detail := range []string{"none -> 987", "pages     1 column chunk converted\n", "1 round,"} {
-		assert.Contains(t, render(TextOptions{Verbose: true}), detail)
+		assert.Contains(t, render(layout.Options{Verbose: true}), detail)
 	}
-	for line := range strings.SplitSeq(render(TextOptions{Width: 30}), "\n") {
+	for line := range strings.SplitSeq(render(layout.Options{Width: 30}), "\n") {
 		assert.LessOrEqual(t, len(line), 30, line)
 	}
 }
 
-func TestReport_EndsWithTheClaim(t *testing.T) {
+func TestReport_SumsUpTheClaim(t *testing.T) {
 	const second = result.Seconds(time.Second)
 	step := result.Step{Step: result.StepStatistics, Status: outcome.Done, ClaimWait: second, ClaimHold: 2 * second, Rounds: []result.Round{{Committed: true}, {}}}
 	tables := []result.Table{{Table: "db.a", Steps: []result.Step{step}}, {Table: "db.b", Steps: []result.Step{step}}}
@@ -67,22 +66,53 @@ func TestReport_EndsWithTheClaim(t *testing.T) {
 		"bakery": "Total: 2 commits made; took 0s\nClaim: bakery mode, 2 commits, waited 2s, held 4s\n",
 		"none":   "Total: 2 commits made; took 0s\n",
 	} {
-		var text strings.Builder
-		require.NoError(t, Write(&text, result.Run{ClaimMode: mode, Tables: tables}, TextOptions{}))
-		assert.True(t, strings.HasSuffix(text.String(), want), text.String())
+		text := FormatRun(result.Run{ClaimMode: mode, Tables: tables}, layout.Options{})
+		assert.Contains(t, text, want+"\n2 tables")
 	}
 }
 
-func TestFormatTable_DryRunDetailsNeedVerbose(t *testing.T) {
+func TestFormatRun_DryRunDetailsNeedVerbose(t *testing.T) {
 	t.Parallel()
-	report := result.Table{Steps: []result.Step{
-		{Step: result.StepCompact, Status: outcome.Planned, Plan: &result.Plan{SnapshotID: 987}},
-		{Step: result.StepManifests, Status: outcome.Planned, Manifests: &result.Manifests{Before: 8, After: 1}},
-	}}
+	plan := &result.Plan{SnapshotID: 987, Groups: []result.GroupPlan{{Partition: "p=a"}}, Total: result.GroupTotals{Groups: 1}}
+	for _, c := range []struct {
+		step    result.Step
+		details []string
+	}{
+		{result.Step{Step: result.StepCompact, Status: outcome.Planned, Plan: plan}, []string{"987", "p=a"}},
+		{result.Step{Step: result.StepManifests, Status: outcome.Planned, Manifests: &result.Manifests{Before: 8, After: 1}}, []string{"8 -> 1"}},
+	} {
+		run := result.Run{Tables: []result.Table{{Steps: []result.Step{c.step}}}}
+		for _, detail := range c.details {
+			require.NotContains(t, FormatRun(run, layout.Options{}), detail)
+			require.Contains(t, FormatRun(run, layout.Options{Verbose: true}), detail)
+		}
+	}
+}
 
-	for _, detail := range []string{"987", "8 -> 1"} {
-		require.NotContains(t, formatTable(report, TextOptions{}, true), detail)
-		require.Contains(t, formatTable(report, TextOptions{Verbose: true}, true), detail)
+func TestFormatRun_EndsWithTheFailuresAndTheVerdict(t *testing.T) {
+	var run result.Run
+	for i := range 2000 {
+		step := result.Step{Step: result.StepCompact, Status: outcome.Done, Rewritten: result.Change{FilesIn: 5 + i}}
+		run.Tables = append(run.Tables, result.Table{Table: fmt.Sprint("db.t", i), Status: outcome.Done, Steps: []result.Step{step}})
+	}
+	run.Tables[1999].Steps[0] = result.Step{Step: result.StepTTL, Status: outcome.Done, Reason: "dropped 3 partitions", TTL: &result.TTL{Dropped: result.Dropped{Files: 3}}}
+	for i := range 3 {
+		step := result.Step{Step: result.StepCompact, Status: outcome.Failed, Reason: fmt.Sprintf("file %d: denied; check the permissions", i)}
+		run.Tables[i] = result.Table{Table: fmt.Sprint("db.t", i), Status: outcome.Failed, ExitCode: 1, Cause: "denied", Steps: []result.Step{step}}
+	}
+
+	text := FormatRun(run, layout.Options{})
+	assert.LessOrEqual(t, strings.Count(text, "\n"), 80)
+	assert.Contains(t, text, "db.t1999: done\n  ttl  dropped 3 partitions\n")
+	assert.True(t, strings.HasSuffix(text, `db.t0: a person must act (exit code 1)
+  compact  failed: file 0: denied; check the permissions
+  also     the same cause affects 2 more tables: db.t1, db.t2
+2,000 tables: a person must act on 3, 1,997 done
+`), text)
+
+	colored := FormatRun(run, layout.Options{Color: true})
+	for _, want := range []string{"\x1b[1;31mfailed\x1b[0m", "\x1b[32mcompact\x1b[0m", "\x1b[1;35mttl\x1b[0m"} {
+		assert.Contains(t, colored, want)
 	}
 }
 
@@ -101,14 +131,13 @@ func TestReport_OmitsRepetition(t *testing.T) {
 		}},
 	}}
 
-	var text, verbose strings.Builder
-	require.NoError(t, Write(&text, report, TextOptions{}))
-	assert.Contains(t, text.String(), "2 with nothing to do")
-	assert.NotContains(t, text.String(), "db.a")
-	assert.Equal(t, 1, strings.Count(text.String(), "disk full"))
+	text := FormatRun(report, layout.Options{})
+	assert.Contains(t, text, "2 without work")
+	assert.NotContains(t, text, "db.a")
+	assert.Equal(t, 1, strings.Count(text, "disk full"))
 
-	require.NoError(t, Write(&verbose, report, TextOptions{Verbose: true}))
-	assert.Contains(t, verbose.String(), "no old snapshots")
+	verbose := FormatRun(report, layout.Options{Verbose: true})
+	assert.Contains(t, verbose, "no old snapshots")
 }
 
 func TestFormatPages_OmitsZeroCounts(t *testing.T) {
@@ -134,30 +163,32 @@ func TestWrite_StatesCaveatsOnce(t *testing.T) {
 		run.Tables = append(run.Tables, result.Table{Table: name, Status: outcome.Done, Steps: steps})
 	}
 
-	var text strings.Builder
-	require.NoError(t, Write(&text, run, TextOptions{}))
+	text := FormatRun(run, layout.Options{})
 	for _, caveat := range []string{"uploads may remain", "s3.delete-enabled"} {
-		assert.Equal(t, 1, strings.Count(text.String(), caveat), text.String())
+		assert.Equal(t, 1, strings.Count(text, caveat), text)
 	}
 }
 
-func TestFormatCheckSummary_CountsVerdicts(t *testing.T) {
+func TestFormatChecks_CountsVerdicts(t *testing.T) {
 	tables := []CheckedTable{
 		{Report: check.Report{Table: "db.a", Status: check.Intact, Findings: []check.Finding{{Severity: check.Warning}}}},
-		{Report: check.Report{Table: "db.b", Status: check.Broken}},
+		{Report: check.Report{Table: "db.b", Status: check.Broken, Findings: []check.Finding{
+			{Severity: check.Error, File: "one", Fix: "run compactor repair"}, {Severity: check.Error, File: "two", Fix: "run compactor repair"},
+		}}},
 		{Report: check.Report{Table: "db.c"}, Err: assert.AnError},
 	}
-	assert.Equal(t, "\n4 tables: 1 intact, 1 broken (db.b), 1 could not be checked (db.c), 1 unsupported; 1 warning\n", FormatCheckSummary(tables, 1, TextOptions{}))
-	assert.Empty(t, FormatCheckSummary(tables[:1], 1, TextOptions{Quiet: true}))
+	text := FormatChecks(Checks{Outcomes: tables, Unsupported: 1}, true, layout.Options{})
+	assert.True(t, strings.HasSuffix(text, "\n4 tables: a person must act on 2, 1 intact, 1 skipped, 1 warning\n"), text)
+	assert.Contains(t, text, "db.b: a person must act (broken, 2 errors)\n")
+	assert.Equal(t, 1, strings.Count(text, "compactor repair"))
+	assert.Empty(t, FormatChecks(Checks{Outcomes: tables[:1], Unsupported: 1}, true, layout.Options{Quiet: true}))
 }
 
 func TestWrite_ListsOnlyEventfulTables(t *testing.T) {
 	idle := result.Step{Status: outcome.NothingToDo}
 	with := func(s result.Step) result.Table { return result.Table{Status: s.Status, Steps: []result.Step{s}} }
 	render := func(tables ...result.Table) string {
-		var text strings.Builder
-		require.NoError(t, Write(&text, result.Run{Tables: tables}, TextOptions{}))
-		return text.String()
+		return FormatRun(result.Run{Tables: tables}, layout.Options{})
 	}
 
 	for name, table := range map[string]result.Table{
@@ -187,19 +218,21 @@ func TestWrite_ListsOnlyEventfulTables(t *testing.T) {
 	}
 
 	disabled := result.Step{Step: result.StepCompact, Status: outcome.NothingToDo, Code: result.TableDisabled}
-	assert.Contains(t, render(with(idle), with(disabled)), "(compact is disabled for 1)")
+	assert.Contains(t, render(with(idle), with(disabled)), "1 without work, 1 disabled")
 }
 
 func TestFormatChecks_ListsOnlyFindings(t *testing.T) {
 	healthy := CheckedTable{Report: check.Report{Table: "db.a", Status: check.Intact, NotChecked: []string{"contents"}}}
 	warned := CheckedTable{Report: check.Report{Table: "db.b", Status: check.Intact, Findings: []check.Finding{{Severity: check.Warning}}}}
-	tables := []CheckedTable{healthy, warned}
-
-	assert.Equal(t, warned.Report.Text(false)+"\nNot checked: contents\n", FormatChecks(tables, TextOptions{}))
 	other := CheckedTable{Report: check.Report{Table: "db.c", Status: check.Intact, NotChecked: []string{"contents", "older snapshots"}}}
-	assert.Equal(t, "Not checked: contents; older snapshots in db.c\n", FormatChecks([]CheckedTable{healthy, other}, TextOptions{}))
-	assert.Contains(t, FormatChecks(tables, TextOptions{Verbose: true}), "db.a: intact")
-	assert.Contains(t, FormatChecks(tables[:1], TextOptions{}), "db.a: intact")
+	format := func(o layout.Options, tables ...CheckedTable) string {
+		return FormatChecks(Checks{Outcomes: tables}, len(tables) > 1, o)
+	}
+
+	assert.Equal(t, format(layout.Options{}, warned)+"\nNot checked: contents in db.a\n\n2 tables: 2 intact, 1 warning\n", format(layout.Options{}, healthy, warned))
+	assert.Equal(t, "Not checked: contents; older snapshots in db.c\n\n2 tables: 2 intact\n", format(layout.Options{}, healthy, other))
+	assert.Contains(t, format(layout.Options{Verbose: true}, healthy, warned), "db.a: intact")
+	assert.Contains(t, format(layout.Options{}, healthy), "db.a: intact")
 }
 
 func TestTotal_PromisesNoFileCountForAMove(t *testing.T) {
@@ -210,10 +243,22 @@ func TestTotal_PromisesNoFileCountForAMove(t *testing.T) {
 	}
 }
 
-func TestStepSummary_ReportsRemovedDeleteFiles(t *testing.T) {
+func TestStepRow_ReportsRemovedDeleteFiles(t *testing.T) {
 	s := result.Step{Status: outcome.Done, Rewritten: result.Change{FilesIn: 6, FilesOut: 1}}
-	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B)", stepSummary(s))
+	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B)", stepRow(s, false).Text)
 
 	s.DeletesRemoved = 14
-	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B); 14 delete files removed", stepSummary(s))
+	assert.Equal(t, "rewrote 6 files (0 B) into 1 file (0 B); 14 delete files removed", stepRow(s, false).Text)
+}
+
+func TestWithoutRepeatedPath_KeepsOtherPaths(t *testing.T) {
+	assert.Equal(t, "read manifest s3://b/m.avro: denied", withoutRepeatedPath("read manifest s3://b/m.avro: open s3://b/m.avro: denied"))
+	assert.Equal(t, "file s3://b/a: open s3://b/c: denied", withoutRepeatedPath("file s3://b/a: open s3://b/c: denied"))
+}
+
+func TestRunVerdict_DryRunThatWouldSkipAFile(t *testing.T) {
+	for limitation, want := range map[outcome.Limitation]verdict{"": mustAct, outcome.LimitationArchived: due} {
+		step := result.Step{Status: outcome.Planned, Skipped: []planner.Skip{{Limitation: limitation}}}
+		assert.Equal(t, want, runVerdict(result.Table{Status: outcome.Planned, Steps: []result.Step{step}}))
+	}
 }

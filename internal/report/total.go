@@ -19,7 +19,7 @@ import (
 func total(r result.Run) string {
 	t := r.CountTotals()
 	if r.DryRun {
-		return plannedTotal(r, t) + plannedLimit(r, t) + " (dry run)"
+		return plannedTotal(r, t) + plannedLimit(r, t)
 	}
 
 	changes := countClause(", %s dropped", int(t.Dropped.Rows), "old row") + countClause(", %s compacted", t.FilesRead, "file") +
@@ -36,18 +36,23 @@ func total(r result.Run) string {
 	return fmt.Sprintf("%s; took %s", cmp.Or(changes, "nothing committed"), formatDuration(result.Seconds(r.FinishedAt.Sub(r.StartedAt))))
 }
 
-// claimTotal sums up how a run has used the claim on all tables. It returns "" for a run without a claim, and for a dry run.
+// claimTotal sums up how a run has used the claim on all tables. It returns "" for a run that has not asked for one.
 func claimTotal(r result.Run) string {
 	if r.ClaimMode == "" || r.ClaimMode == "none" {
 		return ""
 	}
 
 	var waited, held result.Seconds
+	rounds := 0
 	for _, t := range r.Tables {
 		for _, s := range t.Steps {
 			waited += s.ClaimWait
 			held += s.ClaimHold
+			rounds += len(s.Rounds)
 		}
+	}
+	if rounds == 0 && waited == 0 {
+		return ""
 	}
 	return fmt.Sprintf("%s mode, %s, waited %s, held %s",
 		r.ClaimMode, textfmt.Count(r.CountTotals().Commits, "commit"), formatDuration(waited), formatDuration(held))

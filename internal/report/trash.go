@@ -90,9 +90,9 @@ func writeRestore(line lineFunc, r *result.Restore, verbose bool) {
 		return
 	}
 	for _, run := range r.Runs {
-		line("run", "%s: %s, %s, %s", run.Run, textfmt.Count(run.Files, "file"), textfmt.Bytes(run.Bytes), run.TrashedAt.Format(time.RFC3339))
+		line("run", "%s: %s, %s, %s", run.Run, textfmt.Count(run.Files, "file"), textfmt.Bytes(run.Bytes), textfmt.Time(run.TrashedAt))
 		if !run.Due.IsZero() {
-			line("", "kept until %s", run.Due.Format(time.RFC3339))
+			line("", "kept until %s", textfmt.Time(run.Due))
 		}
 	}
 	for i, path := range r.Files {

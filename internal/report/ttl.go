@@ -64,10 +64,12 @@ func writeDropped(line lineFunc, s result.Step) {
 	if t.RemovesLastRows {
 		line("warning", "the table has no current row")
 	}
-	line("before", "snapshot %d is the last that has these rows", *t.LastSnapshot)
-	if t.UndoCommand != "" {
-		line("undo", "%s", t.UndoCommand)
+	if t.UndoCommand == "" {
+		line("before", "snapshot %d is the last that has these rows", *t.LastSnapshot)
+		return
 	}
+	line("before", "snapshot %d is the last that has these rows; to get them back, correct the policy first", *t.LastSnapshot)
+	line("undo", "%s", t.UndoCommand)
 }
 
 func writeTTL(line lineFunc, s result.Step) {

@@ -28,6 +28,8 @@ type Repair struct {
 	RepointedTo   string   `json:"repointed_to,omitempty"`
 	Discarded     []string `json:"commits_discarded,omitempty"` // metadata files of failed commits
 	GivenUp       []Commit `json:"commits_given_up,omitempty"`
+	// NextCommand discards the metadata file that a table has left for its predecessor.
+	NextCommand string `json:"next_command,omitempty"`
 
 	Expired []ExpiredSnapshot `json:"broken_snapshots_expired,omitempty"`
 

@@ -46,6 +46,14 @@ func Command(ctx context.Context, command, table string) string {
 // Flag returns a flag with its value, and a leading space, for appending to a command line.
 func Flag(name, value string) string { return " --" + name + " " + shellWord(value) }
 
+// Arguments returns words, each with a leading space, for appending to a command line.
+func Arguments(words []string) (line string) {
+	for _, word := range words {
+		line += " " + shellWord(word)
+	}
+	return line
+}
+
 // shellWord is like ShellQuote, but its result has only printable characters. Reports escape any others, which would
 // change the word.
 func shellWord(s string) string {

@@ -26,34 +26,34 @@ func CountIrregular(n int, singular, plural string) string {
 // Noun returns the form of noun that follows the count n.
 func Noun[N int | int64](n N, noun string) string { return english.PluralWord(int(n), noun, "") }
 
-// unbreakable matches a result of ShellQuote with any punctuation after it, or else a word.
-var unbreakable = regexp.MustCompile(`'[^']*'(?:\\''[^']*')*\S*|\S+`)
+// These patterns match what Wrap keeps on one line, each with the punctuation around it.
+const (
+	quotedWord = `'[^']*'(?:\\''[^']*')*` // a result of ShellQuote
+	// A command ends with the first comma, semicolon or parenthesis that is not quoted.
+	commandLine  = `\(?compactor (?:check|claim|compact|expire|orphans|repair|restore|run|ttl)(?: (?:\$?` + quotedWord + `|[^\s,;()']+))+`
+	sizeWithUnit = `\(?[\d.]+ (?:[KMGTP]i)?B\b`
+)
 
-// Wrap breaks s at spaces into lines of at most width characters, keeping existing line breaks.
-// Longer words and quoted shell words stay whole so that they can be copied.
+var unbreakable = regexp.MustCompile(`(?:` + commandLine + `|` + sizeWithUnit + `|` + quotedWord + `)\S*|\S+`)
+
+// Wrap breaks s at spaces into lines of at most width characters, each of which is a part of s.
+// Longer words, sizes, quoted shell words and commands stay whole, so that they can be read and copied.
 // If width is not positive, s is unchanged.
-func Wrap(s string, width int) []string {
-	if width <= 0 {
+func Wrap(s string, width int) (lines []string) {
+	words := unbreakable.FindAllStringIndex(s, -1)
+	if width <= 0 || len(words) == 0 {
 		return []string{s}
 	}
 
-	var lines []string
-	for paragraph := range strings.SplitSeq(s, "\n") {
-		line := ""
-		for _, word := range unbreakable.FindAllString(paragraph, -1) {
-			switch {
-			case line == "":
-				line = word
-			case utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width:
-				lines = append(lines, line)
-				line = word
-			default:
-				line += " " + word
-			}
+	start, end := words[0][0], words[0][1]
+	for _, word := range words[1:] {
+		if utf8.RuneCountInString(s[start:word[1]]) > width {
+			lines = append(lines, s[start:end])
+			start = word[0]
 		}
-		lines = append(lines, line)
+		end = word[1]
 	}
-	return lines
+	return append(lines, s[start:end])
 }
 
 // Bytes formats a size in binary units, as in "1.5 MiB".
@@ -70,8 +70,10 @@ func ShellQuote(s string) string {
 }
 
 // JoinTruncated joins the first items of list with commas and counts the rest.
-func JoinTruncated(list []string) string {
-	const limit = 20
+func JoinTruncated(list []string) string { return JoinFirst(20, list) }
+
+// JoinFirst is like JoinTruncated, with a limit for the items that it joins.
+func JoinFirst(limit int, list []string) string {
 	if len(list) <= limit {
 		return strings.Join(list, ", ")
 	}
@@ -105,4 +107,22 @@ func Time(t time.Time) string {
 		return t.Format(time.DateOnly)
 	}
 	return t.Format("2006-01-02 15:04 MST")
+}
+
+// ExactTime formats t in UTC, to the second. It is for commits and files, among which a reader may have to choose.
+func ExactTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+
+// Age formats a duration in minutes, or in hours or days if it has at least two of those.
+func Age(d time.Duration) string {
+	const day = 24 * time.Hour
+	switch {
+	case d >= 2*day:
+		return Count(int64(d/day), "day")
+	case d >= 2*time.Hour:
+		return Count(int64(d/time.Hour), "hour")
+	case d >= time.Minute:
+		return Count(int64(d/time.Minute), "minute")
+	default:
+		return "under a minute"
+	}
 }

@@ -2,6 +2,7 @@ package textfmt
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -22,4 +23,12 @@ func TestShellQuote(t *testing.T) {
 func TestWrap_KeepsQuotedWords(t *testing.T) {
 	name := ShellQuote("db.it's  a table")
 	require.Equal(t, []string{"table's", "file's", name + ";", "end"}, Wrap("table's file's "+name+"; end", 5))
+}
+
+func TestAge_UsesTheLargestUsefulUnit(t *testing.T) {
+	for age, want := range map[time.Duration]string{
+		-time.Second: "under a minute", time.Minute: "1 minute", 119 * time.Minute: "119 minutes", 47 * time.Hour: "47 hours", 220 * time.Hour: "9 days",
+	} {
+		require.Equal(t, want, Age(age))
+	}
 }

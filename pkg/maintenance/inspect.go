@@ -15,6 +15,7 @@ import (
 	"compactor/internal/check"
 	"compactor/internal/commit"
 	"compactor/internal/gc"
+	"compactor/internal/iceberg/branchview"
 	"compactor/internal/iceberg/sortorder"
 	"compactor/internal/iceberg/support"
 	"compactor/internal/inspect"
@@ -102,8 +103,7 @@ func (r InspectReport) MarshalJSON() ([]byte, error) { return marshalRedacted(r.
 
 // WriteHTML writes the self-contained page of "compactor inspect --html".
 func (r InspectReport) WriteHTML(w io.Writer) error {
-	d := cmp.Or(r.raw, &inspect.Report{})
-	return inspect.Page{Version: d.Version, At: d.At, Tables: d.Tables, Failed: d.Failed}.WriteHTML(w)
+	return report.WriteHTML(w, *cmp.Or(r.raw, &inspect.Report{}))
 }
 
 // Inspect reports the health of tables and what Run would do. It reads only metadata, and acquires no claim. It
@@ -132,7 +132,7 @@ func (m *Maintainer) Inspect(ctx context.Context, tables Tables, o InspectOption
 		case t.Omission != nil:
 			doc.Skipped = append(doc.Skipped, inspect.SkippedTable{Table: t.Name, Reason: redact.String(t.Err.Error())})
 		case t.Err != nil:
-			doc.Failed = append(doc.Failed, inspect.Failure{Table: t.Name, Error: redact.String(report.TableError(t.Name, t.Err))})
+			doc.Failed = append(doc.Failed, inspect.Failure{Table: t.Name, Error: redact.String(report.TableError(t.Name, t.Err)), Cause: report.CauseOf(t.Err)})
 			errs = append(errs, t.Err)
 		default:
 			doc.Tables = append(doc.Tables, t.Value)
@@ -262,6 +262,10 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 		rep, disabled := tgt.Disabled(op)
 		v := inspect.StepPrediction{Step: name, Reason: rep.Reason, Disabled: disabled, NeglectedFiles: rep.NeglectedFiles}
 		h.Disabled = disabled && rep.Code != result.StepDisabled
+		v.IsOptedOut = rep.Code == result.StepDisabled && rep.Detail != ""
+		if rep.Code == result.StepDisabled && !v.IsOptedOut {
+			v.IfEnabled = predictIfEnabled(tgt, name, *h)
+		}
 		if !disabled {
 			rep, err := predictStep(ctx, tgt, op, *h)
 			v.Due = err == nil && rep.Status == outcome.Planned
@@ -270,6 +274,14 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 			v.Postponed = tablename.EscapeAndJoinLines(rep.Wait)
 			v.Notes = rep.Notes
 			v.NeglectedFiles = rep.NeglectedFiles
+			v.IsSkipped = err == nil && rep.Status == outcome.Skipped
+			v.IsOverdue = len(rep.Overdue) > 0
+			if rep.TTL != nil {
+				v.Dropped = rep.TTL.Dropped
+			}
+			if rep.Advice != "" {
+				h.Notes = append(h.Notes, rep.Advice)
+			}
 			v.Unknown = name == result.StepOrphans && h.Orphans == nil && rep.Status == outcome.NothingToDo
 			if err != nil {
 				v.Reason = tablename.EscapeAndJoinLines(cmp.Or(rep.Reason, err.Error()))
@@ -288,6 +300,24 @@ func predictSteps(ctx context.Context, tgt runner.Target, h *inspect.Health) {
 		}
 		h.Steps = append(h.Steps, v)
 	}
+}
+
+// predictIfEnabled says what a step that only its flag enables would do to the table t, whose measured health is h. It returns
+// "" if the step would have no work. It sends no request.
+func predictIfEnabled(t runner.Target, step string, h inspect.Health) string {
+	now := t.Runner.Budget.Now()
+	switch step {
+	case result.StepExpire:
+		expiring := len(forecastExpiration(t, now).Expiring)
+		if expiring > 0 && expire.IsDue(branchview.Main(t.Table).Metadata(), retention(t.Policy), now) {
+			return report.WouldExpire(expiring, h.ExpirableBytes())
+		}
+	case result.StepOrphans:
+		if h.Orphans != nil && h.Orphans.Files > 0 {
+			return report.WouldRemoveOrphans(*h.Orphans)
+		}
+	}
+	return ""
 }
 
 // predictStep returns the result of a dry run of op on the table t, whose measured health is h. For the compaction of a
@@ -373,9 +403,10 @@ func (op countedOrphans) Run(_ context.Context, t runner.Target) (result.Step, e
 	case o.Reason != "":
 		return rep, errors.New(o.Reason)
 	default:
-		rep.Reason = fmt.Sprintf("%s older than %s (%s)", textfmt.Count(o.Files, "unreferenced file"), o.Age, textfmt.Bytes(o.Bytes))
+		rep.Reason = "no unreferenced file is older than " + o.Age
 		if o.Files > 0 {
 			rep.Status = outcome.Planned
+			rep.Reason = report.WouldRemoveOrphans(*o)
 		}
 	}
 	return rep, nil

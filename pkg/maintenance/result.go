@@ -3,12 +3,12 @@ package maintenance
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 	"time"
 
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
 	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/result"
 	"compactor/internal/runner"
 )
@@ -85,11 +85,10 @@ func (r Report) Details() *runner.Report { return r.raw }
 
 // String returns the command's text report, or "" if the run did not start.
 func (r Report) String() string {
-	var text strings.Builder
-	if r.raw != nil {
-		_ = report.Write(&text, r.raw.Run, report.TextOptions{}) // Writes to a Builder cannot fail.
+	if r.raw == nil {
+		return ""
 	}
-	return redact.String(text.String())
+	return report.FormatRun(r.raw.Run, layout.Options{})
 }
 
 // MarshalJSON returns the command's JSON report, or null if the run did not start. It has more details than the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -88,6 +89,13 @@ func repoint(ctx context.Context, committer *commit.Committer, cat commit.Repoin
 	}
 	if err != nil {
 		return report, err
+	}
+
+	// The check has taken the file that the table leaves for a commit that may have failed or been lost.
+	isLeft := func(f check.Finding) bool { return f.FollowsCurrentFile() && path.Base(f.File) == path.Base(from) }
+	if lost == nil && slices.ContainsFunc(checked.Findings, isLeft) {
+		report.Remaining = (&planner{findings: slices.DeleteFunc(checked.Findings, isLeft)}).Unchanged("").Remaining
+		report.NextCommand = ownership.DiscardCommand(committer.Config().Commands, committer.Name(), from)
 	}
 	if caveat := catalog.RepointCaveat(cat); caveat != "" {
 		report.Notes = append(report.Notes, caveat)

@@ -111,7 +111,7 @@ func testLocations(t *testing.T, w locationWriter) {
 			}
 
 			l.run("", "run", "--all")
-			require.Equal(t, len(tables), strings.Count(l.run("", "check", "--all", "--read-data", "--verbose"), "0 errors, 0 warnings"))
+			require.Equal(t, len(tables), strings.Count(l.run("", "check", "--all", "--read-data", "--verbose"), ": intact\n"))
 			for name := range tables {
 				var rows []string
 				require.NoError(t, w.engine.eval(t, fmt.Sprintf("result = read(%q)", name), &rows))

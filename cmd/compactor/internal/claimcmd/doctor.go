@@ -1,10 +1,7 @@
 package claimcmd
 
 import (
-	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -14,6 +11,7 @@ import (
 	"compactor/cmd/compactor/internal/session"
 	"compactor/internal/config"
 	"compactor/internal/outcome"
+	"compactor/internal/report/layout"
 	"compactor/internal/runner"
 	"compactor/pkg/claim/bakery"
 )
@@ -28,7 +26,9 @@ func claimDoctorCommand(env cmdline.Env) *cli.Command {
 			&cli.DurationFlag{Name: "max-skew", Category: category, Usage: "warn when clocks differ by more than `DURATION`", Value: 5 * time.Second},
 			&cli.StringFlag{Name: "max-retained", Category: category, Usage: "warn when a replication slot retains more than `SIZE` of WAL", Value: "1GiB"},
 		}, cmdline.GlobalFlags()),
-		Action: cmdline.DocumentAction(env, withSession(claimDoctor)),
+		Action: cmdline.DocumentAction(env, withSession(func(s *session.Session, c *cli.Context) (cmdline.Document, error) {
+			return claimDoctor(s, c, env)
+		})),
 	}
 }
 
@@ -46,7 +46,7 @@ type nodeReport struct {
 	err error
 }
 
-func claimDoctor(s *session.Session, c *cli.Context) (cmdline.Document, error) {
+func claimDoctor(s *session.Session, c *cli.Context, env cmdline.Env) (cmdline.Document, error) {
 	limits, err := doctorLimits(c)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func claimDoctor(s *session.Session, c *cli.Context) (cmdline.Document, error) {
 
 	worst := rep.outcome()
 	rep.Healthy = worst == nil
-	return rep, worst
+	return cmdline.NewReport(c, env, rep, rep.format), worst
 }
 
 func doctorLimits(c *cli.Context) (l bakery.Thresholds, err error) {
@@ -107,19 +107,20 @@ func (r DoctorReport) outcome() error {
 	return outcome.MostSevere(errs...)
 }
 
-// WriteText implements cmdline.Document.
-func (r DoctorReport) WriteText(w io.Writer) error {
-	var b strings.Builder
+func (r DoctorReport) format(o layout.Options) string {
+	var checks []doctor.Check
 	for _, n := range r.Nodes {
-		fmt.Fprintf(&b, "node %s\n", n.Node)
+		add := func(verdict doctor.Verdict, name, message, remedy string) {
+			checks = append(checks, doctor.Check{Component: "node " + n.Node, Name: name, Verdict: verdict, Message: message, Remedy: remedy})
+		}
 		for _, f := range n.Findings {
-			doctor.WriteFinding(&b, string(f.Severity), fmt.Sprintf("%s (%s)", f.Text, f.Code), f.Remedy)
+			add(doctor.Verdict(f.Severity), f.Code, f.Text, f.Remedy)
 		}
 		if n.err != nil {
-			doctor.WriteFinding(&b, "failed", n.Error, "")
+			add(doctor.Failed, "bakery", n.Error, "")
 		} else if len(n.Findings) == 0 {
-			doctor.WriteFinding(&b, "ok", "no problems found", "")
+			add(doctor.OK, "bakery", "no problems found", "")
 		}
 	}
-	return cmdline.WriteLines(w, b.String())
+	return doctor.Format(checks, o)
 }

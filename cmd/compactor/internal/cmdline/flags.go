@@ -16,7 +16,7 @@ func GlobalFlags() []cli.Flag {
 		&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "$COMPACTOR_CONFIG, compactor.yaml or PyIceberg's configuration"},
 		DSNFlag("Catalog and storage:"),
 		OutputFlag(),
-		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show page counters, IDs and info logs"},
+		&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "show all tables, idle steps, details and info logs"},
 		&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "hide progress, warnings and the text report of tables that succeed"},
 		&cli.StringFlag{Name: "log-level", Category: logging, Usage: "minimum log `LEVEL`: debug, info, warn or error", DefaultText: "warn on a terminal, otherwise info"},
 		&cli.StringFlag{Name: "log-format", Category: logging, Usage: "log `FORMAT`: console, json, or auto, which uses console on a terminal", DefaultText: "auto"},

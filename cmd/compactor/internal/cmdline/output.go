@@ -15,7 +15,7 @@ import (
 
 	"compactor/internal/outcome"
 	"compactor/internal/redact"
-	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/runner"
 )
 
@@ -61,9 +61,18 @@ func DocumentAction(env Env, produce func(*cli.Context, Env) (Document, error)) 
 	}
 }
 
-// ReportOptions returns the effect of --verbose, --quiet and the terminal's width on a text report.
-func ReportOptions(c *cli.Context, env Env) report.TextOptions {
-	return report.TextOptions{Verbose: Bool(c, "verbose"), Quiet: Bool(c, "quiet"), Width: TerminalWidth(env.Stdout)}
+// NewReport returns a document that is value in JSON, and otherwise the result of format for the flags and the terminal.
+func NewReport(c *cli.Context, env Env, value any, format func(layout.Options) string) Document {
+	o := layout.Options{Verbose: Bool(c, "verbose"), Quiet: Bool(c, "quiet")}
+
+	// Next to JSON, the text goes to stderr, which may be a file.
+	if output, _ := String(c, "output"); output != OutputJSON && IsTerminal(env.Stdout) {
+		_, noColor := env.Getenv("NO_COLOR")
+		kind, _ := env.Getenv("TERM")
+		o.Color = !noColor && kind != "dumb"
+		o.Width = TerminalWidth(env.Stdout)
+	}
+	return NewDocument(value, func(w io.Writer) error { return WriteLines(w, format(o)) })
 }
 
 // NewDocument returns a document that is value in JSON, and the output of text otherwise.

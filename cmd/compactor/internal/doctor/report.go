@@ -3,12 +3,10 @@ package doctor
 import (
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"compactor/internal/outcome"
-	"compactor/internal/redact"
-	"compactor/internal/tablename"
+	"compactor/internal/report/layout"
 	"compactor/internal/textfmt"
 )
 
@@ -60,41 +58,59 @@ func (r Report) err() error {
 	return nil
 }
 
-// WriteText is like Render without wrapping.
-func (r Report) WriteText(w io.Writer) error { return r.Render(w, 0) }
-
-// findingIndent is the column at which the message of a finding starts.
-const findingIndent = 11
-
-// Render writes the checks grouped by component, wrapped to width columns unless width is 0.
-func (r Report) Render(w io.Writer, width int) error {
-	wrap := func(s string) string { return strings.Join(textfmt.Wrap(redact.String(s), width-findingIndent), "\n") }
-
-	var b strings.Builder
-	component := ""
-	for _, c := range r.Checks {
-		if c.Component != component {
-			component = c.Component
-			b.WriteString(component + "\n")
+// Format returns the text report of checks, which are grouped by component. It ends with the problems and the verdict.
+func Format(checks []Check, o layout.Options) string {
+	var others, problems []Check
+	count := map[Verdict]int{}
+	for _, c := range checks {
+		count[c.Verdict]++
+		if c.Verdict == OK || c.Verdict == Skipped {
+			others = append(others, c)
+		} else {
+			problems = append(problems, c)
 		}
-		if c.Remedy != "" {
-			c.Remedy = "hint: " + c.Remedy
+	}
+
+	out := layout.New(o)
+	writeChecks(out, others)
+	writeChecks(out, problems)
+	if len(problems) == 0 {
+		out.Heading(textfmt.Count(len(checks), "check"), layout.Span{Tone: layout.Done, Text: "healthy"})
+		return out.String()
+	}
+
+	verdict := []layout.Span{{Tone: layout.Act, Text: "a person must act"}}
+	for _, v := range []Verdict{Error, Failed, Warning} {
+		if noun := map[Verdict]string{Error: "error", Failed: "failure", Warning: "warning"}[v]; count[v] > 0 {
+			verdict = append(verdict, layout.Span{Text: textfmt.Count(count[v], noun)})
 		}
-		WriteFinding(&b, string(c.Verdict), wrap(c.Name+": "+c.Message), wrap(c.Remedy))
 	}
-	if _, err := io.WriteString(w, b.String()); err != nil {
-		return fmt.Errorf("write result: %w", err)
-	}
-	return nil
+	out.Heading(textfmt.Count(len(checks), "check"), verdict...)
+	return out.String()
 }
 
-// WriteFinding writes an indented finding, followed by its remedy.
-func WriteFinding(b *strings.Builder, verdict, message, remedy string) {
-	margin := strings.Repeat(" ", findingIndent)
-	fmt.Fprintf(b, "  %-8s %s\n", verdict, strings.ReplaceAll(tablename.EscapeMultiline(message), "\n", "\n"+margin))
-	if remedy != "" {
-		fmt.Fprintf(b, "%s%s\n", margin, strings.ReplaceAll(remedy, "\n", "\n"+margin))
+func writeChecks(out *layout.Text, checks []Check) {
+	tones := map[Verdict]layout.Tone{OK: layout.Done, Warning: layout.Due, Error: layout.Act, Failed: layout.Act}
+	var rows layout.Rows
+	add := func(label string, tone layout.Tone, text string) {
+		for line := range strings.SplitSeq(text, "\n") { // A remedy may quote a file.
+			rows = append(rows, layout.Row{Label: fmt.Sprintf("%-7s", label), Text: line, Tone: tone})
+			label = ""
+		}
 	}
+
+	for i, c := range checks {
+		add(string(c.Verdict), tones[c.Verdict], c.Name+": "+c.Message)
+		if c.Remedy != "" {
+			add("", layout.Plain, "hint: "+c.Remedy)
+		}
+		if i+1 == len(checks) || checks[i+1].Component != c.Component {
+			out.Heading(c.Component)
+			out.Rows(rows)
+			rows = nil
+		}
+	}
+	out.Gap()
 }
 
 // FindingsError reports that doctor found problems.

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"strings"
-	"time"
 
 	"compactor/internal/outcome"
 	"compactor/internal/store"
 	"compactor/internal/store/backends"
 	"compactor/internal/store/tableio"
+	"compactor/internal/textfmt"
 )
 
 // checkStorage checks read and list access, and with --probe also writes, deletes and the trash.
@@ -117,7 +117,7 @@ func (d *doctor) checkMetadata(files *store.FS) {
 		message += " (" + name + ")"
 	}
 	if end := files.CredentialsExpiration(); !end.IsZero() {
-		message += ", using vended credentials valid until " + end.UTC().Format(time.RFC3339)
+		message += ", using vended credentials valid until " + textfmt.Time(end)
 	}
 	if !d.record("read", err, message, accessRemedy(err, "allow reading below the table's location ("+readAction(location)+")")) {
 		return

@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"io"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -13,6 +12,7 @@ import (
 	"compactor/internal/config"
 	"compactor/internal/outcome"
 	"compactor/internal/report"
+	"compactor/internal/report/layout"
 	"compactor/internal/report/metrics"
 	"compactor/internal/runner"
 	"compactor/pkg/maintenance"
@@ -46,7 +46,7 @@ func (cmd Command) Execute(c *cli.Context, env cmdline.Env) (cmdline.Document, e
 	if rep == nil {
 		return nil, err
 	}
-	return cmdline.NewDocument(rep, func(w io.Writer) error { return report.Write(w, rep.Run, cmdline.ReportOptions(c, env)) }), err
+	return cmdline.NewReport(c, env, rep, func(o layout.Options) string { return report.FormatRun(rep.Run, o) }), err
 }
 
 func (cmd Command) connectAndRun(ctx context.Context, s *Session) (maintenance.Report, error) {

@@ -1,4 +1,4 @@
-package inspect
+package report
 
 import (
 	_ "embed" // For the template.
@@ -12,43 +12,99 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"compactor/internal/inspect"
+	"compactor/internal/report/layout"
 	"compactor/internal/textfmt"
 )
-
-// Page is the content of an HTML health report.
-type Page struct {
-	Version string
-	At      time.Time
-	Tables  []Health
-	Failed  []Failure
-}
-
-// Failure is a table that could not be inspected.
-type Failure struct {
-	Table string `json:"table"`
-	Error string `json:"error"`
-}
 
 //go:embed page.html
 var pageTemplate string
 
-// WriteHTML writes a self-contained page whose content security policy forbids scripts and external
-// resources. Each number is a <data> element with its JSON path in data-field and its exact value
-// in value.
-func (p Page) WriteHTML(w io.Writer) error {
+// page is the content of the HTML report.
+type page struct {
+	inspect.Report
+
+	Overview overview
+	Subject  string
+	Verdict  []layout.Span
+	Problems []pageProblem
+	Remarks  []string
+	// Busy has the tables that have work, and Quiet the others.
+	Busy, Quiet []inspect.Health
+}
+
+type pageProblem struct {
+	Tables string
+	Rows   layout.Rows
+}
+
+// WriteHTML writes the report of the inspect command as a self-contained page, whose content security policy forbids scripts
+// and external resources. Each number is a <data> element with its JSON path in data-field and its exact value in value.
+func WriteHTML(w io.Writer, r inspect.Report) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"comma": humanize.Comma, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath, "time": formatUTC, "maxima": chartMaxima,
-		"bytes": textfmt.Bytes, "sum": Sum, "behind": Behind, "plots": newPlots, "ratio": ratioElement,
+		"comma": humanize.Comma, "num": numberElement, "size": sizeElement, "pct": percent, "mean": mean, "bar": newChart, "at": indexedPath,
+		"time": formatUTC, "maxima": chartMaxima, "bytes": textfmt.Bytes, "plots": newPlots, "ratio": ratioElement,
+		"verdict": func(h inspect.Health) layout.Span { return healthVerdict(h).span() }, "class": toneClass, "dropped": droppedBy,
+		"badge": stepBadge, "tone": stepTone, "status": pageStatus, "prediction": predictionRows, "after": filesAfter, "scanCost": formatScanCost,
+		"holder": holderLabel, "until": heldUntil, "reclaimedBy": reclaimedBy, "erasure": describeErasure, "ageLabel": ageLabel, "brief": withoutRepeatedPath,
 		"noun": func(n any, noun string) string { return textfmt.Noun(toInt64(n), noun) },
 	}).Parse(pageTemplate)
 	if err != nil {
 		return fmt.Errorf("parse page template: %w", err)
 	}
-	p.Tables = Ranked(p.Tables)
-	if err := t.Execute(w, p); err != nil {
+	if err := t.Execute(w, newPage(r)); err != nil {
 		return fmt.Errorf("write page: %w", err)
 	}
 	return nil
+}
+
+func newPage(r inspect.Report) page {
+	p := page{Report: r, Overview: newOverview(r)}
+	p.Subject, p.Verdict = p.Overview.counts.summary()
+	for _, h := range p.Overview.Tables {
+		if hasWork(h) || len(r.Tables) == 1 {
+			p.Busy = append(p.Busy, h)
+		} else {
+			p.Quiet = append(p.Quiet, h)
+		}
+	}
+
+	// The section of a single table says the rest.
+	if len(r.Tables) == 1 && len(r.Failed)+len(r.Skipped) == 0 {
+		p.Subject = r.Tables[0].Title()
+		p.Verdict = []layout.Span{healthVerdict(r.Tables[0]).span()}
+		return p
+	}
+	for _, s := range mergeAlike(p.Overview.problems) {
+		p.Problems = append(p.Problems, pageProblem{textfmt.JoinTruncated(s.tables), s.rows})
+	}
+	for _, note := range groupRemarks(p.Overview.remarks, false) {
+		p.Remarks = append(p.Remarks, note.label+": "+note.table+": "+note.text)
+	}
+	return p
+}
+
+// toneClass returns the CSS class of a tone.
+func toneClass(t layout.Tone) string {
+	return map[layout.Tone]string{layout.Plain: "plain", layout.Act: "act", layout.Due: "due", layout.Done: "done", layout.Removal: "removal"}[t]
+}
+
+// pageStatus is like stepStatus, but has words for every step.
+func pageStatus(p inspect.StepPrediction) string {
+	switch {
+	case stepStatus(p) != "":
+		return stepStatus(p)
+	case stepTone(p) == layout.Removal:
+		return "drops rows"
+	case isDue(p):
+		return "due"
+	case p.Disabled:
+		return "disabled"
+	case p.Unknown:
+		return "unknown"
+	default:
+		return "nothing to do"
+	}
 }
 
 // dataElement is a number on the page: its JSON path, exact value and display string.
@@ -63,7 +119,7 @@ func sizeElement(field string, n any) dataElement {
 }
 
 func percent(field string, ratio float64) dataElement {
-	return dataElement{field, strconv.FormatFloat(ratio, 'g', -1, 64), strconv.FormatFloat(100*ratio, 'f', 1, 64) + " %"}
+	return dataElement{field, strconv.FormatFloat(ratio, 'g', -1, 64), strconv.FormatFloat(100*ratio, 'f', 1, 64) + "%"}
 }
 
 func mean(field string, n float64) dataElement {
@@ -104,7 +160,7 @@ type plot struct {
 
 // newPlots returns the plots of file count and size between the first and the last commit, or none if there
 // is no change to show.
-func newPlots(points []Point) []plot {
+func newPlots(points []inspect.Point) []plot {
 	if len(points) < 2 {
 		return nil
 	}
@@ -112,7 +168,7 @@ func newPlots(points []Point) []plot {
 	span := max(last.At.Sub(from), time.Millisecond)
 	const lastX = 90 // The rest of the width shows the current value.
 
-	draw := func(title string, value func(Point) int64, format func(int64) string) plot {
+	draw := func(title string, value func(inspect.Point) int64, format func(int64) string) plot {
 		var largest int64
 		for _, p := range points {
 			largest = max(largest, value(p))
@@ -126,13 +182,13 @@ func newPlots(points []Point) []plot {
 		return plot{Title: title, Max: format(largest), Last: format(value(last)), Path: path.String() + "H100V100", From: from, To: last.At}
 	}
 	return []plot{
-		draw("Data and delete files", func(p Point) int64 { return p.Files }, humanize.Comma),
-		draw("Size", func(p Point) int64 { return p.Bytes }, textfmt.Bytes),
+		draw("Data and delete files", func(p inspect.Point) int64 { return p.Files }, humanize.Comma),
+		draw("Size", func(p inspect.Point) int64 { return p.Bytes }, textfmt.Bytes),
 	}
 }
 
 // chartMaxima returns the largest value of each chart.
-func chartMaxima(h Health) map[string]int64 {
+func chartMaxima(h inspect.Health) map[string]int64 {
 	out := map[string]int64{}
 	for _, b := range h.Sizes {
 		out["sizes"] = max(out["sizes"], b.Files)
@@ -149,10 +205,10 @@ func chartMaxima(h Health) map[string]int64 {
 func formatUTC(t any) string {
 	switch v := t.(type) {
 	case time.Time:
-		return v.UTC().Format(time.RFC3339)
+		return textfmt.Time(v)
 	case *time.Time:
 		if v != nil {
-			return v.UTC().Format(time.RFC3339)
+			return textfmt.Time(*v)
 		}
 	}
 	return "never"
