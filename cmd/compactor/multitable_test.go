@@ -192,7 +192,7 @@ func testMultiTableRun(t *testing.T, tables int) {
 
 	textResult := f.compactor("run", "--config", f.config, "--parallel", "4", f.glob())
 	require.Equal(t, 6, textResult.code)
-	require.Regexp(t, `(?s)\n`+f.nameOf(skippedTable)+`: a person must act \(exit code 3\)\n  compact +skipped: .*\n\n`+
+	require.Regexp(t, `(?s)(^|\n)`+f.nameOf(skippedTable)+`: a person must act \(exit code 3\)\n  compact +skipped: .*\n\n`+
 		f.nameOf(missingTable)+`: a person must act \(exit code 6\)\n  \S.*`+
 		fmt.Sprintf(`\n%d tables: a person must act on 2, %d without work\n$`, tables, tables-2), textResult.stdout)
 	require.Equal(t, 2, len(regexp.MustCompile(`(?m)^`+f.lake.Namespace).FindAllString(textResult.stdout, -1)), "the report lists no other table")
