@@ -60,8 +60,9 @@ func TestTTL_MissedEntryFailsOnlyThatStep(t *testing.T) {
 			l.addHiveTable("logs.clicks", true, 0, 33)
 			l.addHiveTable("logs.events", true, 0, 33)
 
-			for range 3 { // The table is idle in the later runs.
-				r := l.quietly("run")
+			// The entry stops expiration too, so only a run without it finds every scheduled step idle.
+			for _, expire := range []string{"--expire=false", "--expire=false", "--expire"} {
+				r := l.quietly("run", expire)
 				require.Equal(t, 2, r.code)
 				require.Contains(t, r.stdout, fmt.Sprintf("%q matches no table, but resembles logs.events", match))
 				require.NotContains(t, r.stdout, "logs.clicks")

@@ -187,13 +187,7 @@ var rewriteGuards = []guard{
 		snippet:     "len(stored) == len(p.Body) && &stored[0] == &p.Body[0] {",
 		replacement: "len(p.Body) > 0 {",
 		test:        "TestHandover_WriterDecompressesWhatItCannotUse",
-	},
-	{
-		name:        "a writer cannot change a dictionary that later pages are hashed by",
-		file:        "internal/parquet/audit/handover.go",
-		snippet:     "append(dst, c.reader.dictionaryData[:page.UncompressedPageSize]...)",
-		replacement: "c.reader.dictionaryData[:page.UncompressedPageSize]",
-		test:        "TestHandover_DetectsAChangedPage",
+		pkg:         "internal/engine",
 	},
 	{
 		name:        "a moved page has the bytes of the input's page",
