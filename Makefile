@@ -5,7 +5,8 @@ SHELL := /bin/bash
 # Use the same settings for all targets, so that dependencies are compiled only once.
 export CGO_ENABLED := 0
 # The linters already run vet. go test would run it again over all dependencies.
-export GOFLAGS := -vet=off $(GOFLAGS)
+# Every binary is linked without DWARF, so the compiler need not generate it.
+export GOFLAGS := -vet=off -gcflags=all=-dwarf=false $(GOFLAGS)
 
 .PHONY: help demo demo-bakery build check lint python-check shellcheck deploy-check docs-check docs pictures guards mutants soak audit smoke test-short test test-race test-integration test-long interop fuzz model coldfront bench setup dev-up dev-down clean
 

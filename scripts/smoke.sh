@@ -24,4 +24,4 @@ fi
 cd "$root"
 # Disable VCS stamping, which fails if another user owns the checkout. The test builds the binary
 # without cgo, so the same setting here compiles the dependencies only once.
-CGO_ENABLED=0 GOFLAGS="-buildvcs=false -vet=off" go test -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/testing/smoke
+CGO_ENABLED=0 go test -buildvcs=false -vet=off -count 1 -timeout 30m -tags long,interop -v -run "$tests" ./internal/testing/smoke
