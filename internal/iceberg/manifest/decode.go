@@ -58,7 +58,8 @@ func (r Reader) decodeFile(m iceberg.ManifestFile, visit func(iceberg.ManifestEn
 		return err
 	}
 	visit = newEntryBudget(m, file).before(visit)
-	format := entryFormatOf(header)
+	_, partition := r.partitioning(m)
+	format := entryFormatOf(header, partition)
 	if format == nil || !r.isStandard(m, header.Metadata, format.layout) {
 		return r.decodeUnusual(m, in, visit)
 	}

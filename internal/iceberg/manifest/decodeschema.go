@@ -3,6 +3,7 @@ package manifest
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -18,7 +19,7 @@ type entryFormat struct {
 	layout       entryLayout
 	steps        []decodeStep // one per field, with nested records flattened
 	partitionIDs []int
-	days         map[int]bool // IDs of the partition fields with the day transform
+	isDate       map[int]bool // by partition field ID; such a field may be stored as a plain int
 }
 
 // decodeStep reads one field of an entry.
@@ -81,7 +82,7 @@ const dateTypeName = "int date"
 
 // The files of a table share a few schemas, so each is compiled once. Nil marks an unsupported schema.
 var (
-	entryFormats, _ = lru.New[[2]string, *entryFormat](cachedSchemas)
+	entryFormats, _ = lru.New[[3]string, *entryFormat](cachedSchemas)
 	listFormats, _  = lru.New[string, *listFormat](cachedSchemas)
 )
 
@@ -90,24 +91,33 @@ const (
 	maxSchemaBytes = 32 << 10 // Larger schemas are left to iceberg-go, which bounds the caches.
 )
 
-// entryFormatOf returns the format of a manifest, or nil if a decoder cannot read it.
-func entryFormatOf(header avrofile.Header) *entryFormat {
+// entryFormatOf returns the format of a manifest, or nil if a decoder cannot read it. partition has the fields of
+// the manifest's spec, if the reader knows the table.
+func entryFormatOf(header avrofile.Header, partition []field) *entryFormat {
 	schema := header.Schema()
 	spec := header.Metadata["partition-spec"]
 	if len(schema)+len(spec) > maxSchemaBytes {
 		return nil
 	}
 
-	key := [2]string{string(schema), string(spec)}
+	var dates []int
+	for _, f := range partition {
+		if f.typ.Equals(iceberg.PrimitiveTypes.Date) {
+			dates = append(dates, f.id)
+		}
+	}
+
+	key := [3]string{string(schema), string(spec), fmt.Sprint(dates)}
 	format, known := entryFormats.Get(key)
 	if !known {
-		format = compileEntryFormat(schema, spec)
+		format = compileEntryFormat(schema, spec, dates)
 		entryFormats.Add(key, format)
 	}
 	return format
 }
 
-func compileEntryFormat(schema, spec []byte) *entryFormat {
+// compileEntryFormat returns nil if the schema is unsupported. dates has the IDs of partition fields that are known to be dates.
+func compileEntryFormat(schema, spec []byte, dates []int) *entryFormat {
 	var root any
 	if _, err := avro.Parse(string(schema)); err != nil || json.Unmarshal(schema, &root) != nil {
 		return nil
@@ -117,11 +127,20 @@ func compileEntryFormat(schema, spec []byte) *entryFormat {
 		return nil
 	}
 
-	format := &entryFormat{layout: layout, days: map[int]bool{}}
+	format := &entryFormat{layout: layout, isDate: map[int]bool{}}
 	var declared []iceberg.PartitionField
 	if json.Unmarshal(spec, &declared) == nil {
 		for _, f := range declared {
-			_, format.days[f.FieldID] = f.Transform.(iceberg.DayTransform)
+			_, format.isDate[f.FieldID] = f.Transform.(iceberg.DayTransform)
+		}
+	}
+
+	// DuckDB 1.5 stores the result of the day transform as a plain int, and ClickHouse a date column. A decoder reads
+	// both as dates, so they need no conversion.
+	for i, stored := range layout.partition {
+		if slices.Contains(dates, stored.id) && typeName(stored.typ) == typeName("int") {
+			format.isDate[stored.id] = true
+			format.layout.partition[i].typ = object{"type": "int", "logicalType": "date"}
 		}
 	}
 	if !format.addRecord("", root) {
@@ -163,7 +182,7 @@ func (f *entryFormat) addField(prefix string, stored avroField) bool {
 
 func (f *entryFormat) addPartitionField(stored avroField, nullable bool) bool {
 	name := typeName(stored.typ)
-	if f.days[stored.id] && name == typeName("int") {
+	if f.isDate[stored.id] && name == typeName("int") {
 		name = dateTypeName
 	}
 

@@ -62,7 +62,7 @@ func (s sampleManifest) decode() (entries []iceberg.ManifestEntry, err error) {
 
 func (s sampleManifest) isLeftToIcebergGo() bool {
 	header, _, _ := avrofile.PeekHeader(bytes.NewReader(s.file))
-	format := entryFormatOf(header)
+	format := entryFormatOf(header, nil)
 	return format == nil || !(Reader{}).isStandard(s.listed, header.Metadata, format.layout)
 }
 

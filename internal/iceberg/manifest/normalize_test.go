@@ -237,6 +237,28 @@ func TestReader_ConvertsPartitionValuesOfEachType(t *testing.T) {
 	}
 }
 
+// ClickHouse stores the partition of a date column in this way.
+func TestReader_DecodesDateStoredAsInt(t *testing.T) {
+	fx := newFixture(t, 2, iceberg.PrimitiveTypes.Date)
+	m, _ := fx.addFiles(iceberg.Date(-1), iceberg.Date(20000), nil)
+	want := fx.mustLiveEntries()
+
+	editAvro(t, m.FilePath(), func(f *avroFile) {
+		f.partitionField(0)["type"] = []any{"null", "int"}
+		for i, days := range []any{-1, 20000, nil} {
+			f.rows[i]["data_file"].(object)["partition"].(object)[f.partitionField(0)["name"].(string)] = days
+		}
+	})
+	assert.Equal(t, want, fx.mustLiveEntries())
+
+	reader, err := NewReader(t.Context(), fx.load())
+	require.NoError(t, err)
+	for entry, err := range reader.Entries(t.Context(), m) {
+		require.NoError(t, err)
+		assert.IsType(t, &decodedFile{}, entry.DataFile(), "a conversion would take six times as long")
+	}
+}
+
 func TestReader_RejectsAmbiguousManifests(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(*avroFile)
