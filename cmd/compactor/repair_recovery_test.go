@@ -422,6 +422,19 @@ func TestCheck_NamesAmbiguousVersions(t *testing.T) {
 	require.Contains(t, finding().Message, "ambiguous")
 }
 
+// A REST catalog does not tell the previous metadata file, so only the listing finds version 0.
+func TestCheck_NamesFirstVersion(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	created := f.create()
+	last := tabletest.AppendFilesInOneCommit(t, created, 1, 2)
+	checktest.Open(t, last).Remove(last.MetadataLocation())
+
+	var doc struct{ Tables []check.Report }
+	require.NoError(t, json.Unmarshal([]byte(f.runOnTable("check").stdout), &doc))
+	require.Equal(t, []string{created.MetadataLocation()}, doc.Tables[0].Findings[0].Candidates)
+}
+
 func TestRepair_RestoresEveryKindOfFile(t *testing.T) {
 	t.Parallel()
 	f := newVersionedFixture(t)
