@@ -1,22 +1,34 @@
-package trash
+package trash_test
 
 import (
+	"math"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"compactor/internal/store/tableio"
+	"compactor/internal/testing/steptest"
+	"compactor/internal/trash"
 )
 
-// FuzzParseRun requires that a valid name keeps its start and its grace period when it is written again.
-func FuzzParseRun(f *testing.F) {
-	f.Add(newRunName(time.Unix(1_800_000_000, 0), "", time.Hour))
-	f.Add("20200101T000000Z-000aaaaa")
-	f.Fuzz(func(t *testing.T, name string) {
-		if r, ok := parseRun(name); ok {
-			again, ok := parseRun(newRunName(r.started, "", r.gracePeriod))
-			require.True(t, ok)
-			require.Equal(t, r.gracePeriod, again.gracePeriod)
-			require.Equal(t, r.started.Unix(), again.started.Unix())
+func TestRunName_KeepsStartAndGracePeriod(t *testing.T) {
+	t.Parallel()
+	for _, gracePeriod := range []time.Duration{time.Microsecond, time.Hour, 7*24*time.Hour + time.Nanosecond, math.MaxInt64} {
+		fixture := steptest.New(t, steptest.Options{})
+		tbl := fixture.CreateWithFiles(1)
+		location := tbl.Location()
+		path := "file://" + fixture.WriteOrphan(location, "data/a.parquet", 0)
+		files, err := tableio.Open(t.Context(), tbl)
+		require.NoError(t, err)
+		require.Empty(t, trash.At(files, location).Move(t.Context(), []string{path}, nil, gracePeriod))
+
+		var periods []time.Duration
+		for file, err := range trash.At(files, location).Files(t.Context()) {
+			require.NoError(t, err)
+			require.WithinDuration(t, time.Now(), file.TrashedAt, time.Minute)
+			periods = append(periods, file.Due.Sub(file.TrashedAt))
 		}
-	})
+		require.Equal(t, []time.Duration{gracePeriod}, periods)
+	}
 }

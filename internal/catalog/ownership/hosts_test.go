@@ -13,6 +13,7 @@ import (
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
+	"compactor/internal/commit"
 	"compactor/internal/iceberg/metadatafile"
 	"compactor/internal/outcome"
 	"compactor/internal/testing/checktest"
@@ -145,6 +146,27 @@ func TestHosts_CompactionSkipsOnlyFilesOfOtherTables(t *testing.T) {
 			require.Equal(t, acquired, f.Claim.Acquired())
 		})
 	}
+}
+
+// A directory with many files is read once, instead of looking up each file.
+func TestHosts_FindsLinkAmongManyFiles(t *testing.T) {
+	t.Parallel()
+	f := steptest.New(t, steptest.Options{})
+	foreign := tabletest.Files(t, f.Sibling("source").CreateWithFiles(1))[0]
+	tbl := f.CreateWithFiles(1)
+	dir := strings.TrimPrefix(tbl.Location(), "file://") + "/data"
+	own := copyInto(t, dir, slices.Repeat(tabletest.Files(t, tbl), 100))
+	checker := commit.Begin(f.Commit, "test", tbl).Ownership
+
+	found, err := checker.FindForeignFiles(t.Context(), tbl, own)
+	require.NoError(t, err)
+	require.Empty(t, found)
+
+	link := dir + "/link.parquet"
+	require.NoError(t, os.Symlink(strings.TrimPrefix(foreign, "file://"), link))
+	found, err = checker.FindForeignFiles(t.Context(), tbl, append(own, "file://"+link))
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"file://" + link: "table ns.source"}, found)
 }
 
 func TestHosts_FilesImportedBeforeTheClaimAreSkipped(t *testing.T) {

@@ -246,6 +246,20 @@ func (c *fakeCatalog) list(err error, within func(table.Identifier) bool) iter.S
 	}
 }
 
+func TestIndex_OmitsOneSpellingOfTheTable(t *testing.T) {
+	t.Parallel()
+	l, same := newLake(t), committed(1, "a")
+	lower, upper := l.table("ns.events", same), l.table("ns.EVENTS", same)
+
+	found, err := new(ownership.Index).Search(t.Context(), &fakeCatalog{other: upper}, lower, ownership.Complete)
+	require.NoError(t, err)
+	require.Empty(t, found.SecondName, "the catalog ignores case")
+
+	found, err = new(ownership.Index).Search(t.Context(), &fakeCatalog{names: []string{"ns.events"}, other: upper}, lower, ownership.Complete)
+	require.NoError(t, err)
+	require.Equal(t, "ns.EVENTS", found.SecondName)
+}
+
 // If a search misses the second name of ns.events, a step deletes files that the other entry needs.
 func TestIndex_FindsSecondName(t *testing.T) {
 	t.Parallel()
