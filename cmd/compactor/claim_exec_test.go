@@ -18,11 +18,6 @@ import (
 	"compactor/pkg/claim/claimtest"
 )
 
-// execArgs returns the arguments for running command with `claim exec --no-catalog`.
-func (f *fixture) execArgs(flags []string, command ...string) []string {
-	return slices.Concat([]string{"claim", "exec", "--config", f.config, "--no-catalog"}, flags, []string{f.name(), "--"}, command)
-}
-
 // exec starts a shell script under the claim and returns once the script prints "ready".
 func (f *fixture) exec(script string, flags ...string) *process {
 	f.t.Helper()

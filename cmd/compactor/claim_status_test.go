@@ -1,29 +1,13 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
-
-// status runs `claim status` and returns the entry for the fixture's table.
-func (f *fixture) status(t *testing.T, flags ...string) statusDoc {
-	t.Helper()
-	r := f.compactor(slices.Concat([]string{"claim", "status", "--config", f.config, "--output", "json"}, flags, []string{f.name()})...)
-	require.Equal(t, 0, r.code, r.stderr)
-
-	var doc struct {
-		Tables []statusDoc `json:"tables"`
-	}
-	require.NoError(t, json.Unmarshal([]byte(r.stdout), &doc), r.stdout)
-	require.Len(t, doc.Tables, 1)
-	return doc.Tables[0]
-}
 
 // statusDoc is the part of the JSON output of `claim status` that the tests check.
 type statusDoc struct {

@@ -381,15 +381,3 @@ func TestCompact_CommitWhileQueued(t *testing.T) {
 	require.Len(t, tabletest.Rows(t, after), 41)
 	require.Equal(t, 1, f.commitCount())
 }
-
-// waitQueued waits until a session is blocked on an advisory lock in the fixture's database.
-func (f *fixture) waitQueued() {
-	f.t.Helper()
-	conn := f.db.Conn(f.t)
-	require.Eventually(f.t, func() bool {
-		var n int
-		err := conn.QueryRow(context.Background(), `SELECT count(*) FROM pg_locks l JOIN pg_database d ON d.oid = l.database
-			WHERE l.locktype = 'advisory' AND NOT l.granted AND d.datname = current_database()`).Scan(&n)
-		return err == nil && n > 0
-	}, 30*time.Second, 50*time.Millisecond)
-}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -22,30 +21,6 @@ import (
 const unreachableAddr = "127.0.0.1:1"
 
 type doctorReport struct{ doctor.Report }
-
-// doctor runs the doctor command and returns its validated JSON report and the raw result.
-func (f *fixture) doctor(args ...string) (doctorReport, execution) {
-	f.t.Helper()
-	for _, defaultFlag := range [][]string{{"--timeout", "2m"}, {"--max-skew", "1m"}} {
-		if !slices.Contains(args, defaultFlag[0]) {
-			args = append(args, defaultFlag...)
-		}
-	}
-
-	r := f.compactor(append([]string{"doctor", "--config", f.config, "-o", "json"}, args...)...)
-	var rep doctorReport
-	require.NoError(f.t, json.Unmarshal([]byte(r.stdout), &rep), "%s\n%s", r.stdout, r.stderr)
-
-	requireMatchesSchemaFile(f.t, doctorSchema, r.stdout)
-	require.Equal(f.t, r.code, rep.ExitCode)
-	require.Equal(f.t, r.code == 0, rep.Healthy)
-	for _, c := range rep.Checks {
-		if c.Verdict != doctor.OK && c.Verdict != doctor.Skipped {
-			require.NotEmpty(f.t, c.Remedy, "every finding needs a remedy: %v", c)
-		}
-	}
-	return rep, r
-}
 
 // findings returns the checks that did not pass, formatted as "component: check: verdict".
 func (r doctorReport) findings() []string {

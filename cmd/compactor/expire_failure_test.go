@@ -1,12 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -171,16 +168,6 @@ func TestExpire_DeleteDenied(t *testing.T) {
 	}
 }
 
-// requireOnlyLiveObjects checks that the table's location contains exactly the files reachable from
-// its snapshots, apart from metadata JSON files and the trash.
-func (f *fixture) requireOnlyLiveObjects() {
-	f.t.Helper()
-	tbl := f.load()
-	live := f.reachableFiles(tbl, snapshotIDs(tbl)...)
-	isHint := func(path string) bool { return path == tbl.Location()+"/_compactor/hint.json" }
-	require.Equal(f.t, slices.Sorted(maps.Keys(live)), slices.DeleteFunc(withoutMetadataJSON(f.objectsOutsideTrash()), isHint))
-}
-
 func TestExpire_WaitsForRunningCompaction(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
@@ -255,26 +242,4 @@ func TestExpire_ConcurrentTag(t *testing.T) {
 	require.Equal(t, "nothing-to-do", f.runOnTable("orphans").step(t).Status, "the loss needs to be accepted only once")
 	require.NotContains(t, f.runOnTable("expire", "--older-than", "0s").stdout, "audit-2026")
 	f.requireOnlyLiveObjects()
-}
-
-// injectCatalogConfig adds a property to the config of the catalog's load table response.
-func (f *fixture) injectCatalogConfig(key, value string) {
-	f.catalog.Handle(testenv.Rule{
-		Match: func(r *http.Request) bool {
-			return r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/tables/"+f.ident[1])
-		},
-		Action: testenv.RewriteResponse(func(status int, h http.Header, body []byte) (int, []byte) {
-			var doc map[string]json.RawMessage
-			if json.Unmarshal(body, &doc) != nil {
-				return status, body
-			}
-
-			config := map[string]any{}
-			_ = json.Unmarshal(doc["config"], &config) // The config may be absent.
-			config[key] = value
-			doc["config"] = rawJSON(config)
-			h.Del("Content-Length")
-			return status, rawJSON(doc)
-		}),
-	})
 }

@@ -18,48 +18,8 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// commitUpdates commits updates directly to the catalog, bypassing compactor.
-func (f *fixture) commitUpdates(updates ...table.Update) *table.Table {
-	f.t.Helper()
-	tbl := f.load()
-	_, _, err := f.directCatalog.CommitTable(context.Background(), f.ident, []table.Requirement{table.AssertTableUUID(tbl.Metadata().TableUUID())}, updates)
-	require.NoError(f.t, err)
-	return f.load()
-}
-
 func tagAt(name string, id, maxAge int64) table.Update {
 	return table.NewSetSnapshotRefUpdate(name, id, table.TagRef, maxAge, 0, 0)
-}
-
-// reachableFiles returns the manifest lists, manifests, live files and statistics files of the
-// given snapshots. It shares no code with compactor.
-func (f *fixture) reachableFiles(tbl *table.Table, ids ...int64) map[string]bool {
-	f.t.Helper()
-	fio, err := tbl.FS(context.Background())
-	require.NoError(f.t, err)
-
-	out := map[string]bool{}
-	for _, id := range ids {
-		snap := tbl.Metadata().SnapshotByID(id)
-		require.NotNil(f.t, snap)
-		out[snap.ManifestList] = true
-		manifests, err := snap.Manifests(fio)
-		require.NoError(f.t, err)
-		for _, m := range manifests {
-			out[m.FilePath()] = true
-			for e, err := range m.Entries(fio, true) {
-				require.NoError(f.t, err)
-				out[e.DataFile().FilePath()] = true
-			}
-		}
-	}
-
-	for s := range tbl.Metadata().Statistics() {
-		if slices.Contains(ids, s.SnapshotID) {
-			out[s.StatisticsPath] = true
-		}
-	}
-	return out
 }
 
 // setDifference returns the sorted paths that are in a but not in b.

@@ -1,26 +1,19 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	icebergio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/credentials"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
-	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/catalog"
 	"compactor/internal/catalog/registry"
 	"compactor/internal/engine"
@@ -28,8 +21,6 @@ import (
 	"compactor/internal/planner"
 	"compactor/internal/result"
 	"compactor/internal/store"
-	"compactor/internal/testing/storetest"
-	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
@@ -81,11 +72,6 @@ func newFixtureOn(t *testing.T, lake *testenv.Lake) *fixture {
 	return f
 }
 
-// openCatalog opens the catalog at uri, bypassing the object store's proxy.
-func (f *fixture) openCatalog(uri string) *catalog.Catalog {
-	return f.openCatalogWithS3(uri, f.lake.S3Endpoint)
-}
-
 // openCatalogWithS3 opens the catalog at uri with the given S3 endpoint.
 func (f *fixture) openCatalogWithS3(uri, s3Endpoint string) *catalog.Catalog {
 	f.t.Helper()
@@ -122,36 +108,7 @@ claim:
 	require.NoError(f.t, os.WriteFile(f.config, []byte(content), 0o600))
 }
 
-func (f *fixture) realm() string { return "test" }
-func (f *fixture) name() string  { return strings.Join(f.ident, ".") }
-
-func (f *fixture) claimKey() claim.Key {
-	return claim.Key{Realm: f.realm(), Namespace: f.ident[:1], Table: f.ident[1]}
-}
-
-// create creates the table with the basic test schema.
-func (f *fixture) create(opts ...icebergcatalog.CreateTableOpt) *table.Table {
-	f.t.Helper()
-
-	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, tabletest.Schema(), opts...)
-	return f.load()
-}
-
-// createPartitioned creates the table with an extra column p. The table is partitioned by p only if
-// opts include a partition spec.
-func (f *fixture) createPartitioned(opts ...icebergcatalog.CreateTableOpt) *table.Table {
-	f.t.Helper()
-
-	tabletest.Create(storetest.Context(context.Background(), f.directCatalog.Store()), f.t, f.directCatalog.Client(), f.ident, tabletest.PartitionedSchema(), opts...)
-	return f.load()
-}
-
-func (f *fixture) load() *table.Table {
-	f.t.Helper()
-	tbl, err := f.directCatalog.LoadTable(context.Background(), f.ident)
-	require.NoError(f.t, err)
-	return tbl
-}
+func (f *fixture) name() string { return strings.Join(f.ident, ".") }
 
 // execution holds the exit code and output of a compactor run.
 type execution struct {
@@ -213,130 +170,6 @@ type stepDoc struct {
 	Expire        *result.Expire    `json:"expire"`
 	Manifests     *result.Manifests `json:"manifests"`
 	Orphans       *result.Orphans   `json:"orphans"`
-}
-
-// compactor runs the command line in this process.
-func (f *fixture) compactor(args ...string) execution { return f.runWithStdin(f.stdin, args...) }
-
-// runWithStdin is like compactor but uses the given standard input.
-func (f *fixture) runWithStdin(stdin string, args ...string) execution {
-	f.t.Helper()
-	f.awaitStoreClock(args)
-
-	var stdout, stderr bytes.Buffer
-	err := run(context.Background(), cmdline.Env{
-		Args:   append([]string{"compactor"}, args...),
-		Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
-		Stdin:  strings.NewReader(stdin),
-		Stdout: &stdout, Stderr: &stderr, Now: f.now,
-		TestHook: func(pointer any) {
-			if faults, ok := pointer.(*engine.Faults); ok {
-				*faults = f.rewriteFaults
-			}
-		},
-	})
-	if err != nil && !cmdline.WasReported(err) {
-		fmt.Fprintln(&stderr, "compactor:", err)
-	}
-	return execution{code: cmdline.ExitCode(err), stdout: stdout.String(), stderr: stderr.String()}
-}
-
-// awaitStoreClock calls testenv.AwaitStoreClock, unless the table is on the local file system.
-func (f *fixture) awaitStoreClock(args []string) {
-	if f.lake != nil {
-		testenv.AwaitStoreClock(args)
-	}
-}
-
-// compact runs the compact command on the table, with JSON output.
-func (f *fixture) compact(flags ...string) execution {
-	f.t.Helper()
-	return f.compactor(f.compactArgs(flags...)...)
-}
-
-// runOnTable runs a command on the table, with JSON output.
-func (f *fixture) runOnTable(command string, flags ...string) execution {
-	f.t.Helper()
-	return f.compactor(f.args(command, flags...)...)
-}
-
-func (f *fixture) args(command string, flags ...string) []string {
-	return slices.Concat([]string{command, "--config", f.config, "--output", "json"}, flags, []string{f.name()})
-}
-
-func (f *fixture) compactArgs(flags ...string) []string {
-	return slices.Concat([]string{"compact", "--config", f.config, "--output", "json"}, flags, []string{f.name()})
-}
-
-// objects lists every object under the table's location.
-func (f *fixture) objects() []string {
-	f.t.Helper()
-	prefix := strings.TrimPrefix(f.load().Location(), "s3://"+f.lake.Bucket+"/")
-	client := s3.New(s3.Options{
-		BaseEndpoint: aws.String(f.lake.S3Endpoint), Region: f.lake.Region, UsePathStyle: true,
-		Credentials: credentials.NewStaticCredentialsProvider(f.lake.AccessKey, f.lake.SecretKey, ""),
-	})
-
-	var keys []string
-	pages := s3.NewListObjectsV2Paginator(client, &s3.ListObjectsV2Input{Bucket: &f.lake.Bucket, Prefix: aws.String(prefix + "/")})
-	for pages.HasMorePages() {
-		page, err := pages.NextPage(context.Background())
-		require.NoError(f.t, err)
-		for _, o := range page.Contents {
-			keys = append(keys, "s3://"+f.lake.Bucket+"/"+*o.Key)
-		}
-	}
-
-	slices.Sort(keys)
-	return keys
-}
-
-// dataObjects lists the Parquet files under the table's location.
-func (f *fixture) dataObjects() []string {
-	return slices.DeleteFunc(f.objects(), func(k string) bool { return !strings.HasSuffix(k, ".parquet") })
-}
-
-// commitCount counts the commit requests that reached the catalog proxy.
-func (f *fixture) commitCount() int {
-	return f.catalog.Count(func(r testenv.Request) bool {
-		return r.Method == "POST" && strings.HasSuffix(r.Path, "/tables/"+f.ident[1])
-	})
-}
-
-// commitMatcher returns a matcher for the table's commit requests.
-func (f *fixture) commitMatcher() func(method, path string) bool {
-	return func(method, path string) bool {
-		return method == "POST" && strings.HasSuffix(path, "/tables/"+f.ident[1])
-	}
-}
-
-// isClaimFree reports whether another writer can acquire the table's claim within two seconds.
-func (f *fixture) isClaimFree() bool {
-	f.t.Helper()
-	claimer := f.openClaimer()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-
-	c, err := claimer.Acquire(ctx, f.claimKey(), claim.AcquireOptions{Timeout: 2 * time.Second})
-	if err != nil {
-		return false
-	}
-	require.NoError(f.t, c.Release(context.Background()))
-	return true
-}
-
-func (f *fixture) openClaimer() claim.Claimer {
-	f.t.Helper()
-	return f.openClaimerOn(f.db)
-}
-
-// openClaimerOn is like openClaimer but connects to the given node of a mesh.
-func (f *fixture) openClaimerOn(db *testenv.Database) claim.Claimer {
-	f.t.Helper()
-	claimer, err := claim.Open(context.Background(), claim.Config{Mode: f.mode, DSN: db.DSN, Holder: "writer@test"})
-	require.NoError(f.t, err)
-	f.t.Cleanup(func() { require.NoError(f.t, claimer.Close()) })
-	return claimer
 }
 
 // fileCreator is the part of a FileIO that tests need to overwrite a file.

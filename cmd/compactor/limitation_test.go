@@ -19,28 +19,6 @@ import (
 	"compactor/internal/testing/testenv"
 )
 
-// runEveryStep runs all steps on one table and returns the status and limitation of each step.
-func (f *fixture) runEveryStep(wantCode int, selector string) map[string]string {
-	f.t.Helper()
-	for _, name := range []string{"STATISTICS", "EXPIRE", "ORPHANS"} {
-		f.env["COMPACTOR_DEFAULTS_"+name+"_ENABLED"] = "true"
-	}
-	r := f.compactor("run", "--config", f.config, "-o", "json", selector)
-	require.Equal(f.t, wantCode, r.code, r.stdout+r.stderr)
-
-	var doc struct {
-		Tables []struct {
-			Steps []struct{ Step, Status, Limitation string }
-		}
-	}
-	require.NoError(f.t, json.Unmarshal([]byte(r.stdout), &doc))
-	outcomes := map[string]string{}
-	for _, s := range doc.Tables[0].Steps {
-		outcomes[s.Step] = strings.TrimSpace(s.Status + " " + s.Limitation)
-	}
-	return outcomes
-}
-
 // newLimitedTable creates a local table with six small Parquet files, and then sets its properties.
 func newLimitedTable(t *testing.T, properties iceberg.Properties) (*fixture, *table.Table) {
 	t.Helper()

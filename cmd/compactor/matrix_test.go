@@ -1,21 +1,16 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/iceberg-go"
 	icebergcatalog "github.com/apache/iceberg-go/catalog"
 	"github.com/stretchr/testify/require"
 
-	"compactor/internal/catalog"
-	"compactor/internal/catalog/registry"
 	"compactor/internal/store"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -111,18 +106,6 @@ func matrixCatalogs() []matrixCatalog {
 	}
 }
 
-// useEmbeddedCatalog points the fixture at a SQLite catalog in dir. It appends extraConfig to the
-// configuration file.
-func (f *fixture) useEmbeddedCatalog(dir, warehouse string, storage store.Options, extraConfig string) {
-	f.t.Helper()
-	s := catalog.Settings{Type: "sql", Name: "test", URI: "sqlite:" + filepath.Join(dir, "catalog.db"), Warehouse: warehouse}
-	opened, err := registry.Open(context.Background(), catalog.Options{Catalog: s, Storage: storage})
-	require.NoError(f.t, err)
-	f.t.Cleanup(func() { require.NoError(f.t, opened.Close()) })
-	f.directCatalog = opened
-	writeTextFile(f.t, f.config, fmt.Sprintf("catalog: {type: sql, name: test, uri: '%s', warehouse: '%s'}\n%s", s.URI, warehouse, extraConfig))
-}
-
 // runMatrixSteps creates a table with the given format version and runs every step on it.
 func runMatrixSteps(t *testing.T, f *fixture, version int, deletes bool) {
 	t.Helper()
@@ -181,21 +164,4 @@ func matrixRows(first int) string {
 		rows = append(rows, fmt.Sprintf(`{"id":%d,"s":"row %d","p":%s}`, first+i, first+i, p))
 	}
 	return "[" + strings.Join(rows, ",") + "]"
-}
-
-// addOrphanFile writes an unreferenced file to the table's location and makes it old enough to
-// delete.
-func (f *fixture) addOrphanFile() {
-	f.t.Helper()
-	location := f.load().Location()
-	if dir, local := strings.CutPrefix(location, "file://"); local {
-		orphan := filepath.Join(dir, "data", "stray.parquet")
-		require.NoError(f.t, os.WriteFile(orphan, []byte("content"), 0o600))
-		old := time.Now().Add(-240 * time.Hour)
-		require.NoError(f.t, os.Chtimes(orphan, old, old))
-		return
-	}
-
-	require.NoError(f.t, f.directCatalog.Store().FS(context.Background(), nil).WriteFile(location+"/data/stray.parquet", []byte("content")))
-	f.backdateObjects()
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,12 +13,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
-	"github.com/aws/aws-sdk-go-v2/aws"
-	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
-	"github.com/aws/aws-sdk-go-v2/credentials"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"compactor/internal/planner"
 	"compactor/internal/result"
@@ -27,12 +21,6 @@ import (
 	"compactor/internal/testing/testenv"
 	"compactor/pkg/claim"
 )
-
-// orphans runs the orphans command on the table, with JSON output.
-func (f *fixture) orphans(flags ...string) execution {
-	f.t.Helper()
-	return f.compactor(slices.Concat([]string{"orphans", "--config", f.config, "--output", "json"}, flags, []string{f.name()})...)
-}
 
 // orphanDoc holds the fields of the orphans step's JSON report that tests check.
 type orphanDoc struct {
@@ -57,12 +45,6 @@ func (e execution) orphanStep(t *testing.T) orphanDoc {
 
 var lastModified = regexp.MustCompile(`<LastModified>[^<]*</LastModified>`)
 
-// backdateObjects makes listings report every object as ten days old. S3 does not let clients set
-// modification times.
-func (f *fixture) backdateObjects() {
-	f.s3.Handle(testenv.Rule{Match: isList, Action: backdateListing()})
-}
-
 func backdateListing() testenv.Action {
 	old := []byte("<LastModified>" + time.Now().Add(-240*time.Hour).UTC().Format("2006-01-02T15:04:05.000Z") + "</LastModified>")
 	return testenv.RewriteResponse(func(status int, h http.Header, body []byte) (int, []byte) {
@@ -75,37 +57,8 @@ func isList(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Query().Has("list-type")
 }
 
-func (f *fixture) s3Client() *s3.Client {
-	return s3.New(s3.Options{
-		BaseEndpoint: aws.String(f.lake.S3Endpoint), Region: f.lake.Region, UsePathStyle: true,
-		Credentials:                credentials.NewStaticCredentialsProvider(f.lake.AccessKey, f.lake.SecretKey, ""),
-		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired,
-		HTTPClient: awshttp.NewBuildableClient().WithTransportOptions(func(tr *http.Transport) {
-			tr.MaxIdleConnsPerHost = putConcurrency
-		}),
-	})
-}
-
 // putConcurrency is the number of concurrent uploads in putObjects.
 const putConcurrency = 32
-
-// putObjects writes small objects directly to the object store.
-func (f *fixture) putObjects(paths ...string) {
-	f.t.Helper()
-	client := f.s3Client()
-	var group errgroup.Group
-	group.SetLimit(putConcurrency)
-	for _, p := range paths {
-		group.Go(func() error {
-			key := strings.TrimPrefix(p, "s3://"+f.lake.Bucket+"/")
-			_, err := client.PutObject(context.Background(), &s3.PutObjectInput{
-				Bucket: &f.lake.Bucket, Key: &key, Body: bytes.NewReader([]byte("content")),
-			})
-			return err
-		})
-	}
-	require.NoError(f.t, group.Wait())
-}
 
 // commitPaths commits data files with the given paths. Their content is never read.
 func (f *fixture) commitPaths(paths ...string) *table.Table {

@@ -129,8 +129,3 @@ func TestRun_MergesManifestsOnlyForGain(t *testing.T) {
 	require.Contains(t, n.requireExit(0, "run --all --dry-run"), "Total: would merge the manifests of 1 table\nTo do this: repeat the command without --dry-run")
 	require.Contains(t, n.requireExit(0, "run --all"), "11 manifests merged into 1")
 }
-
-// textOf returns the text report of a command on the table.
-func (f *fixture) textOf(args ...string) string {
-	return f.compactor(append(args, "--config", f.config, f.name())...).stdout
-}

@@ -3,15 +3,12 @@ package main
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/apache/iceberg-go/table"
 	"github.com/stretchr/testify/require"
 
-	"compactor/cmd/compactor/internal/cmdline"
 	"compactor/internal/testing/checktest"
 	"compactor/internal/testing/tabletest"
 	"compactor/internal/testing/testenv"
@@ -27,23 +24,6 @@ func newIdleLake(t *testing.T, tables int) *fixture {
 	}
 	f.writeConfig(string(f.mode), "tables: [{match: '*', expire: {enabled: true, older_than: 7d}, orphans: {enabled: true}}]\n")
 	return f
-}
-
-// runLikeCron runs a command on all tables of the fixture, with both streams redirected to one file.
-func (f *fixture) runLikeCron(command string, flags ...string) (code int, output string) {
-	f.t.Helper()
-	file, err := os.Create(filepath.Join(f.t.TempDir(), "output"))
-	require.NoError(f.t, err)
-	code = cmdline.ExitCode(run(f.t.Context(), cmdline.Env{
-		Args:   append([]string{"compactor", command, "--config", f.config, f.ident[0] + ".*"}, flags...),
-		Getenv: func(k string) (string, bool) { v, ok := f.env[k]; return v, ok },
-		Stdout: file, Stderr: file,
-	}))
-	require.NoError(f.t, file.Close())
-
-	raw, err := os.ReadFile(file.Name())
-	require.NoError(f.t, err)
-	return code, string(raw)
 }
 
 func TestOutput_IdleLake(t *testing.T) {

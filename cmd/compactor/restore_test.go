@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -74,13 +73,3 @@ func newVersionedFixture(t *testing.T) *fixture {
 }
 
 func isInTrash(path string) bool { return strings.Contains(path, "/_compactor/trash/") }
-
-func (f *fixture) trash() []string {
-	f.t.Helper()
-	return slices.DeleteFunc(f.objects(), func(p string) bool { return !isInTrash(p) })
-}
-
-func (f *fixture) objectsOutsideTrash() []string {
-	f.t.Helper()
-	return slices.DeleteFunc(f.objects(), isInTrash)
-}

@@ -34,10 +34,6 @@ func newTaskFixture(t *testing.T) (f *fixture, tasks string) {
 	return f, r.stdout
 }
 
-func (f *fixture) runWorker(tasks string) execution {
-	return f.runWithStdin(tasks, "work", "--config", f.config)
-}
-
 func (f *fixture) publishResults(results string, flags ...string) execution {
 	return f.runWithStdin(results, append([]string{"publish", "--config", f.config, "--output", "json", f.name()}, flags...)...)
 }

@@ -202,11 +202,6 @@ func TestRemoteSigning_Rejected(t *testing.T) {
 	}
 }
 
-func (f *fixture) unsetS3Credentials() {
-	delete(f.env, "COMPACTOR_STORAGE_S3_ACCESS_KEY_ID")
-	delete(f.env, "COMPACTOR_STORAGE_S3_SECRET_ACCESS_KEY")
-}
-
 // Every step works when only the catalog has credentials for the object store.
 func TestRemoteSigning_EveryStep(t *testing.T) {
 	testenv.Integration(t)
