@@ -167,21 +167,25 @@ func NewHistory(ctx context.Context, tbl *table.Table, since time.Time) (History
 	}
 
 	var ours []*table.Snapshot
+	var oldest *table.Snapshot
 	for s := range history.Ancestry(tbl.Metadata(), tbl.CurrentSnapshot()) {
 		h.Snapshots++
-		if parent := s.ParentSnapshotID; parent != nil && tbl.SnapshotByID(*parent) == nil && s.TimestampMs > since.UnixMilli() {
-			h.RecordBegins = time.UnixMilli(s.TimestampMs).UTC()
-		}
+		oldest = s
 		if history.StepOf(s) != "" && s.Summary.Properties[history.KeyGuard] == "" && isListed(time.UnixMilli(s.TimestampMs).UTC()) {
 			ours = append(ours, s)
 		}
+	}
+
+	// If the oldest ancestor names a parent, that parent has expired.
+	if oldest != nil && oldest.ParentSnapshotID != nil && oldest.TimestampMs > since.UnixMilli() {
+		h.RecordBegins = time.UnixMilli(oldest.TimestampMs).UTC()
 	}
 
 	sizes, err := sizesOf(ctx, tbl, ours)
 	for _, s := range slices.Backward(ours) {
 		c := Commit{At: time.UnixMilli(s.TimestampMs).UTC(), Step: history.StepOf(s), SnapshotID: s.SnapshotID, RunID: s.Summary.Properties[history.KeyRunID]}
 		c.ParentID = s.ParentSnapshotID
-		c.HasParentExpired = c.ParentID != nil && tbl.SnapshotByID(*c.ParentID) == nil
+		c.HasParentExpired = c.ParentID != nil && s == oldest
 		c.After = sizes[s.SnapshotID]
 		if c.After != nil {
 			c.Before = sizeBefore(s, *c.After)

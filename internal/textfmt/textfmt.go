@@ -40,8 +40,11 @@ var unbreakable = regexp.MustCompile(`(?:` + commandLine + `|` + sizeWithUnit + 
 // Longer words, sizes, quoted shell words and commands stay whole, so that they can be read and copied.
 // If width is not positive, s is unchanged.
 func Wrap(s string, width int) (lines []string) {
+	if width <= 0 {
+		return []string{s}
+	}
 	words := unbreakable.FindAllStringIndex(s, -1)
-	if width <= 0 || len(words) == 0 {
+	if len(words) == 0 {
 		return []string{s}
 	}
 
@@ -77,7 +80,7 @@ func JoinFirst(limit int, list []string) string {
 	if len(list) <= limit {
 		return strings.Join(list, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(list[:limit], ", "), len(list)-limit)
+	return fmt.Sprintf("%s and %s more", strings.Join(list[:limit], ", "), humanize.Comma(int64(len(list)-limit)))
 }
 
 // Numbers formats each number in decimal.
