@@ -118,6 +118,9 @@ func compactOptions(c *cli.Context) (o maintenance.CompactOptions, err error) {
 
 func parseCompact(c *cli.Context, tables maintenance.Tables) (session.Command, error) {
 	o, err := compactOptions(c)
+	if err != nil {
+		return session.Command{}, err
+	}
 	keys := append(compactKeyFlags(), sparkFlags()...)
 	if c.String(sparkRemoteFlag) == configuredRemote {
 		keys = cmdline.WithoutFlag(keys, sparkRemoteFlag)
@@ -131,5 +134,5 @@ func parseCompact(c *cli.Context, tables maintenance.Tables) (session.Command, e
 		}
 		return nil
 	}
-	return j, err
+	return j, nil
 }

@@ -20,9 +20,13 @@ const DropManual = `"Remove a catalog entry" in docs/reference/removal.md`
 // ErrNotOverwritten means that a REST catalog has refused to replace a table's entry, and has changed nothing.
 var ErrNotOverwritten = errors.New("the catalog did not replace the table's entry")
 
+// RepointsAtomically reports whether cat repoints a table with a compare-and-swap. A REST catalog registers the table
+// again instead, which overwrites a concurrent commit.
+func RepointsAtomically(cat interface{ IsMetastore() bool }) bool { return cat.IsMetastore() }
+
 // RepointCaveat returns what an operator must know before a table of cat is repointed, or "" if there is nothing.
 func RepointCaveat(cat interface{ IsMetastore() bool }) string {
-	if cat.IsMetastore() {
+	if RepointsAtomically(cat) {
 		return ""
 	}
 	return "a REST catalog registers the table again, for which Lakekeeper deletes the table's grants and governance tags, " +

@@ -101,7 +101,8 @@ func (h *hold) yieldAfter(limit time.Duration, backoffs <-chan struct{}) {
 		h.cancel(ErrYielded)
 		h.pinned.Lock()
 		defer h.pinned.Unlock()
-		h.log.Info().Stringer("held_for", h.release().Round(time.Millisecond)).Msg("claim yielded to a waiting writer")
+		heldFor := h.release()
+		h.log.Info().Stringer("held_for", heldFor.Round(time.Millisecond)).Msg("claim yielded to a waiting writer")
 	})
 }
 
@@ -116,7 +117,8 @@ func (h *hold) awaitWriter(deadline time.Time) bool {
 // it. A failed poll counts as a waiting writer. It returns false if the hold ends, or if a last poll at the timeout
 // finds nobody. A nil timeout never fires.
 func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time) bool {
-	for isLast := false; ; {
+	hasTimedOut := false
+	for {
 		contended, err := h.claim.Contended(h.ctx)
 		if h.ctx.Err() != nil {
 			return false
@@ -125,7 +127,7 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 			h.log.Warn().Err(err).Msg("cannot tell whether a writer is waiting for the claim")
 		}
 		contended = contended || err != nil
-		if contended || isLast {
+		if contended || hasTimedOut {
 			return contended
 		}
 
@@ -133,7 +135,7 @@ func (h *hold) awaitContention(interval time.Duration, timeout <-chan time.Time)
 		case <-h.ctx.Done():
 			return false
 		case <-timeout:
-			isLast = true
+			hasTimedOut = true
 		case <-time.After(interval):
 		}
 	}

@@ -2,7 +2,6 @@ package commit
 
 import (
 	"context"
-	"slices"
 
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/gc"
@@ -26,8 +25,7 @@ func (t *transaction) recordRejected(ctx context.Context, paths []string) {
 // deleteRejected deletes the files of earlier runs' rejected commits. It acts once per step, and only in the steps
 // that rewrite files. The claim must not be held, because it reads all manifests. A failure does not stop the step.
 func (c *Committer) deleteRejected(ctx context.Context) {
-	rewriting := []string{result.StepTTL, result.StepUndo, result.StepCompact, result.StepPublish, result.StepManifests, result.StepStatistics}
-	if c.hasCheckedRejected || !slices.Contains(rewriting, c.Result.Step) {
+	if c.hasCheckedRejected || !result.EffectsOf(c.Result.Step).Rewrites {
 		return
 	}
 	c.hasCheckedRejected = true

@@ -43,7 +43,7 @@ func (t *transaction) resolveRejection(ctx context.Context, req Request, rejecti
 	current, err := c.load(ctx)
 	isUnchanged := err == nil && current.MetadataLocation() == req.base.MetadataLocation()
 	if (mayBeConflict && !isUnchanged) || errors.Is(err, catalog.ErrTableReplaced) {
-		return c.resolve(ctx, req, rejection, true)
+		return c.resolve(ctx, req, rejection, conflictReported)
 	}
 	if err == nil && !isUnchanged {
 		if applied, id, err := req.change.IsApplied(ctx, req, current); applied && err == nil {
@@ -61,6 +61,12 @@ func (t *transaction) resolveRejection(ctx context.Context, req Request, rejecti
 	}
 	return verdict{notApplied: true}, rejection
 }
+
+// These are the values of resolve's argument conflict.
+const (
+	conflictReported   = true
+	noConflictReported = false
+)
 
 // resolve finds out whether a commit request was applied, after the inconclusive response cause. It reloads the table
 // until the change appears, the branch moves so that the request can no longer apply, or ResolveTimeout passes. It

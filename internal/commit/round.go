@@ -1,7 +1,6 @@
 package commit
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,7 +169,7 @@ func (r *Round) execute(ctx context.Context, scope Scope, prepare func(context.C
 	t := &transaction{round: r, committer: r.committer, sampled: map[string]bool{}}
 	err := r.commit(ctx, t, scope, prepare)
 	if work := t.exposedRewrite(); work != nil && t.applied != nil {
-		err = t.watchLateDeletes(ctx, work)
+		err = t.watchLateDeletes(ctx, work) // The commit was applied, so this replaces no error.
 	}
 	t.cleanUp(ctx)
 	return err
@@ -192,7 +191,9 @@ func (r *Round) commit(ctx context.Context, t *transaction, scope Scope, prepare
 	// Find the real cause of a failure while the round still has its claim: a lost claim, an expired snapshot or a
 	// conflict.
 	err = r.classify(ctx, err)
-	err = cmp.Or(r.CheckNotExpired(ctx, err), err)
+	if expiredErr := r.CheckNotExpired(ctx, err); expiredErr != nil {
+		err = expiredErr
+	}
 	if errors.Is(err, ErrInvalidated) && t.conflicted {
 		err = outcome.Mark(outcome.ErrConflict, err)
 	}
@@ -260,11 +261,16 @@ func (r *Round) acquire(finishing bool) error {
 		r.commitHold = max(r.commitHold, MinCommitHold)
 	}
 
-	// A retry keeps its claim recent. Behind slow writers or on a slow store, every new claim would be too old again.
-	// While replication lags, checkLag ends the step at the deadline, with a better reason than a shortened wait gives.
+	// The run's deadline normally shortens the wait for the claim. While replication lags, checkLag enforces the deadline
+	// instead, and gives a better reason.
+	waitsInFull := finishing || c.isOvertime || c.retries.isLagging
+
 	requestedAt := time.Now()
 	claim, err := c.cfg.Claimer.Acquire(r.stepCtx, ClaimRequest{
-		Table: c.tbl.Identifier(), UUID: c.identity.UUID(), Finishing: finishing || c.isOvertime || c.retries.isLagging, KeepRecent: isRetry,
+		Table:      c.tbl.Identifier(),
+		UUID:       c.identity.UUID(),
+		Finishing:  waitsInFull,
+		KeepRecent: isRetry, // Behind slow writers or on a slow store, every new claim would be too old again.
 	})
 	if err != nil {
 		r.Result.ClaimWait += result.Seconds(time.Since(requestedAt))

@@ -20,16 +20,9 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 			return err
 		}
 
-		// Stop if the step's time is up. The first round starts regardless, so that every step makes progress, and so
-		// may one round of overtime. Cancellation has no such exceptions.
 		n := c.nextRound()
-		isFirst := !c.hasRun
-		c.hasRun = true
-		if err := c.CheckTime(ctx); err != nil && (!isFirst || ctx.Err() != nil) {
-			if !c.allowsOvertime || c.isOvertime || ctx.Err() != nil {
-				return fmt.Errorf("before round %d: %w", n, err)
-			}
-			c.isOvertime = true
+		if err := c.admitRound(ctx); err != nil {
+			return fmt.Errorf("before round %d: %w", n, err)
 		}
 
 		c.deleteRejected(ctx)
@@ -45,6 +38,25 @@ func (c *Committer) Run(ctx context.Context, scope Scope, work Work) error {
 	return nil
 }
 
+// admitRound returns an error if Run must start no further round, because ctx is done or the step's time is up.
+func (c *Committer) admitRound(ctx context.Context) error {
+	isFirst := !c.hasRun
+	c.hasRun = true
+
+	err := c.CheckTime(ctx)
+	switch {
+	case err == nil || ctx.Err() != nil: // Cancellation has no exceptions.
+		return err
+	case isFirst: // Every step makes some progress.
+		return nil
+	case c.allowsOvertime && !c.isOvertime:
+		c.isOvertime = true
+		return nil
+	default:
+		return err
+	}
+}
+
 // RunOnce makes at most one commit, of the work that prepare returns; see Work.Prepare. It calls prepare again in a new
 // round if other writers invalidate the work, or if prepare returns ErrYielded. Unlike Run, it checks neither
 // Config.MaxRounds nor Config.BeforeRound before a round. Otherwise it returns the same errors as Run.
@@ -53,8 +65,11 @@ func (c *Committer) RunOnce(ctx context.Context, scope Scope, prepare func(conte
 	for {
 		r := c.newRound()
 		roundErr := r.execute(ctx, scope, prepare)
-		if err := c.afterRound(ctx, r.Number, roundErr); err != nil || roundErr == nil {
+		if err := c.afterRound(ctx, r.Number, roundErr); err != nil {
 			return err
+		}
+		if roundErr == nil {
+			return nil
 		}
 	}
 }
@@ -88,13 +103,14 @@ func (c *Committer) CheckTime(ctx context.Context) error {
 func (c *Committer) afterRound(ctx context.Context, n int, err error) error {
 	// Only an invalidation or a yield can be retried. A round counts toward Config.MaxRounds unless it was invalidated,
 	// never acquired the claim, or ran only because of late deletes.
+	gotClaim := c.nextRound() > n // The result lists only such rounds.
 	switch {
 	case errors.Is(err, ErrInvalidated):
 		c.Log.Warn().Err(err).Int("round", n).Msg("other writers invalidated the round's work")
 		c.Result.Notes = append(c.Result.Notes, fmt.Sprintf("round %d was discarded: %v", n, err))
 	case err != nil && !errors.Is(err, ErrYielded):
 		return err
-	case c.nextRound() > n && !c.isWatchingLateDeletes:
+	case gotClaim && !c.isWatchingLateDeletes:
 		c.countedRounds++
 	}
 

@@ -129,11 +129,11 @@ func (t *transaction) checkBeforeSend(ctx context.Context, deadline time.Time) (
 // reloadDuringHold reloads the table, and returns ErrYielded if the round no longer has the claim afterward. Any
 // difference between the returned table and t.base therefore comes from a writer that does not use the claim.
 func (t *transaction) reloadDuringHold(ctx context.Context) (*table.Table, error) {
-	current, err := t.committer.Reload(ctx)
-	if err := t.round.hold.checkExclusive(); err != nil {
-		return nil, err
+	current, reloadErr := t.committer.Reload(ctx)
+	if yieldErr := t.round.hold.checkExclusive(); yieldErr != nil {
+		return nil, yieldErr // It takes precedence over a failed reload.
 	}
-	return current, err
+	return current, reloadErr
 }
 
 // maxVerificationAge is the longest time that may pass in verifyClaim after the claim was verified, while uploads
@@ -144,7 +144,8 @@ const maxVerificationAge = time.Second
 // uploaded. It returns the deadline for the catalog's response. It also fails if the files are old enough for orphan
 // removal.
 func (t *transaction) verifyClaim(ctx context.Context) (time.Time, error) {
-	for r := t.round; ; {
+	r := t.round
+	for {
 		// Verification overlaps with the last metadata uploads. If they are slow, it is repeated, because the claim may
 		// have been lost during the uploads.
 		deadline, err := r.hold.verify(ctx)
@@ -188,14 +189,14 @@ func (t *transaction) exchange(ctx context.Context, req Request, deadline time.T
 		}
 		return t.resolveRejection(sendCtx, req, err)
 	case catalog.Conflict:
-		return c.resolve(ctx, req, err, true)
+		return c.resolve(ctx, req, err, conflictReported)
 	default:
 		// The request may have been applied, so the round must not delete its files, whatever later reloads show.
 		t.keepsFiles = true
 		if response, ok := errors.AsType[*catalog.CommitError](err); ok && (response.Throttled() || t.mayRetryWithNewToken(err)) {
 			return verdict{throttled: response}, response
 		}
-		return c.resolve(ctx, req, err, false)
+		return c.resolve(ctx, req, err, noConflictReported)
 	}
 }
 

@@ -65,7 +65,7 @@ func (t *transaction) reloadAfterThrottling(ctx context.Context) error {
 // It keeps reloading for up to Config.ResolveTimeout. It returns nil if the request was applied, in which case
 // t.applied is set, or if the request can no longer apply, so that another attempt is safe.
 func (t *transaction) resolveThrottled(ctx context.Context, req Request, response error) error {
-	v, err := t.committer.resolve(ctx, req, response, false)
+	v, err := t.committer.resolve(ctx, req, response, noConflictReported)
 	switch {
 	case err == nil:
 		t.applied = &v

@@ -87,7 +87,8 @@ func (t *transaction) prepareAndCommit(ctx context.Context, scope Scope, prepare
 	// Commit. An attempt handles conflicts, outages and throttling itself, which leaves yields to this loop.
 	t.loadedAt = time.Now()
 	for t.applied == nil {
-		switch err := t.attempt(ctx); {
+		err := t.attempt(ctx)
+		switch {
 		case errors.Is(err, ErrYielded):
 			if err := t.committer.checkLag(ctx, err); err != nil {
 				return err
@@ -157,10 +158,10 @@ func (t *transaction) attempt(ctx context.Context) error {
 	hasNewToken := t.mayRetryWithNewToken(err)
 	t.hasRenewedToken = t.hasRenewedToken || hasNewToken
 	switch {
-	case v.throttled != nil:
+	case v.throttled != nil: // The outcome is still unknown.
 		t.isConfirmed = false // Storage can change during the backoff, even if the claim is kept.
 		return t.awaitThrottling(ctx, req, v.throttled)
-	case v.current != nil:
+	case v.current != nil: // A concurrent commit has won, and current is the reloaded table.
 		return t.awaitConflictRetry(ctx, v.current, err)
 	case v.notApplied && catalog.IsUnavailable(err):
 		return t.awaitCatalog(ctx, err)
@@ -353,22 +354,21 @@ func (t *transaction) cleanUp(ctx context.Context) {
 		}
 	}
 
-	// Any doubt keeps the files. An orphan only costs storage, but deleting a committed file would break the table.
-	isCertain = isCertain && !t.keepsFiles
-	if isCertain && t.rejected != nil && t.applied == nil {
-		if len(unused) > 0 {
-			t.recordRejected(ctx, unused)
-		}
-		isCertain = false
+	if len(unused) == 0 {
+		return
 	}
-	if isCertain && len(unused) > 0 {
+
+	switch {
+	case !isCertain || t.keepsFiles:
+		// Any doubt keeps the files. An orphan only costs storage, but deleting a committed file would break the table.
+	case t.rejected != nil && t.applied == nil:
+		t.recordRejected(ctx, unused)
+	default:
 		err := gc.DeleteUncommitted(ctx, c.tbl, unused)
-		isCertain = err == nil
-		if !isCertain {
-			c.Log.Warn().Err(err).Msg("uncommitted files are left behind")
+		if err == nil {
+			return
 		}
+		c.Log.Warn().Err(err).Msg("uncommitted files are left behind")
 	}
-	if !isCertain {
-		c.Result.KeptFiles = append(c.Result.KeptFiles, unused...)
-	}
+	c.Result.KeptFiles = append(c.Result.KeptFiles, unused...)
 }

@@ -82,11 +82,11 @@ func TestCluster_UsesAllColumns(t *testing.T) {
 		"combined with a sort order": {ClusterBy: "a", SortBy: "b"},
 		"or with strategy binpack":   {ClusterBy: "a", Strategy: sortorder.StrategyBinpack},
 	} {
-		_, err := tableplan.New(t.Context(), e.Load(), o)
+		_, err := tableplan.NewBatches(o, "").Next(t.Context(), e.Load())
 		assert.ErrorContains(t, err, wantErr)
 	}
 
-	p, err := tableplan.New(t.Context(), e.Load(), planner.Options{ClusterBy: "a, nosuch"})
+	p, err := tableplan.NewBatches(planner.Options{ClusterBy: "a, nosuch"}, "").Next(t.Context(), e.Load())
 	require.NoError(t, err)
 	assert.Contains(t, p.Reason, `cluster by "a, nosuch": `)
 }

@@ -2,7 +2,7 @@
 //
 // It neither locks the table nor commits. The caller loads the table and runs these steps:
 //
-//  1. [tableplan.New] reads the manifests and divides the files to rewrite into groups.
+//  1. [tableplan.Batches] reads the manifests and divides the files to rewrite into groups.
 //  2. [Rewriter.Rewrite] reads each group with its deletes applied and writes new files. The table
 //     does not reference them yet, so a crash leaves only orphan files.
 //  3. [Rewriter.Check] reads the new files back, compares their values with those of the inputs

@@ -113,7 +113,7 @@ func (e *fixture) commitDeletionVectors(positions ...position) *table.Table {
 
 func (e *fixture) plan(o planner.Options) *planner.Plan {
 	e.T.Helper()
-	p, err := tableplan.New(context.WithoutCancel(e.T.Context()), e.Load(), o)
+	p, err := tableplan.NewBatches(o, "").Next(context.WithoutCancel(e.T.Context()), e.Load())
 	require.NoError(e.T, err)
 	return p
 }

@@ -22,7 +22,7 @@ func Inspect(ctx context.Context, tbl *table.Table, p *planner.Plan) error {
 // No file of a synthetic table exists, so exactly the opened files are skipped.
 func TestSample_IsBoundedAndSpreadOverAllGroups(t *testing.T) {
 	tbl := localtable.NewSynthetic(t, t.TempDir(), localtable.Synthetic{Commits: 3000, Partitions: 10}).Load()
-	p, err := tableplan.New(t.Context(), tbl, planner.Options{})
+	p, err := tableplan.NewBatches(planner.Options{}, "").Next(t.Context(), tbl)
 	require.NoError(t, err)
 
 	var sample Sample
@@ -47,7 +47,7 @@ func TestSample_IsBoundedAndSpreadOverAllGroups(t *testing.T) {
 
 func TestSample_UnusableDeleteAffectsUnopenedFiles(t *testing.T) {
 	tbl := localtable.NewSynthetic(t, t.TempDir(), localtable.Synthetic{Commits: 1000, Deletes: localtable.AnyKeys}).Load()
-	p, err := tableplan.New(t.Context(), tbl, planner.Options{})
+	p, err := tableplan.NewBatches(planner.Options{}, "").Next(t.Context(), tbl)
 	require.NoError(t, err)
 	require.Len(t, p.Groups, 1)
 

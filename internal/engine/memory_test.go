@@ -51,7 +51,7 @@ func TestMemoryChild(t *testing.T) {
 	debug.SetMemoryLimit(childMemory)
 	tbl := localtable.Open(t, dir).Load()
 	o := planner.Options{Memory: childMemory, TargetFileSize: 256 * mib, MaxGroupBytes: 44 * mib, RewriteAll: true}
-	planned, err := tableplan.New(t.Context(), tbl, o)
+	planned, err := tableplan.NewBatches(o, "").Next(t.Context(), tbl)
 	require.NoError(t, err)
 	require.NotEmpty(t, planned.Groups, planned.Reason)
 

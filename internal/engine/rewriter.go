@@ -190,6 +190,8 @@ func (r *Rewriter) rewriteGroups(ctx context.Context, tbl *table.Table, files *t
 	var running sync.WaitGroup
 	for i, g := range groups {
 		workers <- struct{}{}
+
+		// A small group does not try encodings again. It waits for the choices of an earlier group, and passes on its own.
 		trials := r.lanes.join(g)
 		running.Go(func() {
 			results[i] = Result{Group: g, rewriter: r, files: files, cache: cache, decisions: trials.inherit()}
@@ -220,7 +222,7 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, newFiles 
 	var files *tableio.Files
 	var err error
 	res.encryption = newInputs(tbl, g.Files)
-	for retries := true; retries; {
+	for {
 		files = newFiles()
 		err = r.rewriteUsable(ctx, datafile.Source{Table: tbl, Files: files}, res)
 
@@ -230,10 +232,16 @@ func (r *Rewriter) rewriteGroup(ctx context.Context, tbl *table.Table, newFiles 
 		if uploadErr := files.Flush(); uploadErr != nil {
 			err = errors.Join(err, uploadErr)
 		}
-		if retries, err = res.reviewEncryption(ctx, tbl, err); retries {
-			_, err = files.Remove(ctx, tbl, files.Created())
-			retries = err == nil
-			res.forgetOutputs()
+
+		var mustStartOver bool
+		mustStartOver, err = res.reviewEncryption(ctx, tbl, err)
+		if !mustStartOver {
+			break
+		}
+		_, err = files.Remove(ctx, tbl, files.Created())
+		res.forgetOutputs()
+		if err != nil {
+			break
 		}
 	}
 	res.Elapsed = time.Since(start)
@@ -291,7 +299,8 @@ func (r *Rewriter) rewriteUsable(ctx context.Context, src datafile.Source, res *
 			r.opts.Logger.Info().Err(err).Str("group", res.Group.ID).Int64("memory", planner.WithGCHeadroom(a.leastMemory)).
 				Msg("group starts again with more memory, so fewer groups run concurrently")
 			continue
-		case rule == splice.RuleTooManyRuns, rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0:
+		case rule == splice.RuleTooManyRuns || (rule == column.RuleMemory && len(affectedBy(err, res.Group.Files)) == 0):
+			// No single file is at fault, so skipping one would not help.
 			return fmt.Errorf("%w; raise --memory", err)
 		}
 		if err := r.skipUnusable(ctx, src, res, err); err != nil {
@@ -331,9 +340,7 @@ func (res *Result) skip(skipped []SkippedFile) error {
 	res.countInputs()
 
 	if !worthwhile && res.hasHiddenDefect {
-		remainder := res.Group
-		remainder.IsRemainder = true
-		_, worthwhile = remainder.WithFiles(remainder.Files)
+		_, worthwhile = res.Group.AsRemainder().WithFiles(res.Group.Files)
 	}
 	if !worthwhile {
 		return outcome.Mark(datafile.ErrUnsupported, fmt.Errorf("data file %s: %w", skipped[0].File.FilePath(), skipped[0].Err))

@@ -139,8 +139,11 @@ func (c *Cleanup) Resume(ctx context.Context, tbl *table.Table, isExpiring bool)
 	c.obsolete = nil
 	c.lost = nil
 	files, err := tableio.Open(ctx, tbl)
-	if err != nil || c.opts.isForbidden(files) {
+	if err != nil {
 		return err
+	}
+	if c.opts.isForbidden(files) {
+		return nil // The catalog forbids deletes, so there is nothing to resume.
 	}
 	_, pending, err := readPendingDeletes(ctx, tbl)
 	if err != nil {
@@ -297,7 +300,14 @@ func (c *Cleanup) Record(ctx context.Context, base *table.Table, expiring []tabl
 func (c *Cleanup) Disclaim(ctx context.Context, base *table.Table, expiring []table.Snapshot) error {
 	_, pending, err := readPendingDeletes(ctx, base)
 	if err == nil {
-		err = updatePendingDeletes(ctx, base, nil, slices.DeleteFunc(pending, func(r *pendingDelete) bool { return !r.hasAny(history.IDs(expiring)) }))
+		ids := history.IDs(expiring)
+		var toRemove []*pendingDelete
+		for _, entry := range pending {
+			if entry.hasAny(ids) {
+				toRemove = append(toRemove, entry)
+			}
+		}
+		err = updatePendingDeletes(ctx, base, nil, toRemove)
 	}
 	if err != nil {
 		return fmt.Errorf("ensure that no later run deletes the kept files: %w", err)
@@ -439,8 +449,11 @@ func (c *Cleanup) save(ctx context.Context, tbl *table.Table, pending ...*pendin
 	if files, err := tableio.Open(ctx, tbl); err == nil && c.opts.isForbidden(files) {
 		return
 	}
-	found := slices.DeleteFunc(slices.Clone(c.lost), func(r *pendingDelete) bool { return r.isResumed })
-	if c.recordErr = updatePendingDeletes(ctx, tbl, slices.Concat(pending, found), c.obsolete); c.recordErr != nil {
+
+	// Resumed entries are already in the record.
+	newlyLost := slices.DeleteFunc(slices.Clone(c.lost), func(r *pendingDelete) bool { return r.isResumed })
+	c.recordErr = updatePendingDeletes(ctx, tbl, slices.Concat(pending, newlyLost), c.obsolete)
+	if c.recordErr != nil {
 		c.log.Debug().Err(c.recordErr).Msg("cannot record the cleanup")
 		return
 	}

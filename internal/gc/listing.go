@@ -78,6 +78,10 @@ func (l *listing) observeMetadataSize(o store.Object) {
 	l.largestMetadata = max(l.largestMetadata, size)
 }
 
+// defaultMetadataReads is how many metadata files of unknown size are read concurrently. Each can
+// have tens of megabytes.
+const defaultMetadataReads = 4
+
 // metadataReads returns how many metadata files can be read concurrently within l.memoryLimit, from 1 to
 // parallel.Requests. Each read is assumed to need four times the uncompressed size of the largest listed metadata file.
 // For example, a limit of 256 MiB and a largest file of 16 MiB allow 4 reads. Without a limit or a listed metadata

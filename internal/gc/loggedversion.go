@@ -13,10 +13,6 @@ import (
 	"compactor/internal/tablename"
 )
 
-// defaultMetadataReads is how many metadata files of unknown size are read concurrently. Each can
-// have tens of megabytes.
-const defaultMetadataReads = 4
-
 // loggedVersion holds the snapshots, refs and statistics files of a table's current metadata file or
 // of a file in its metadata log. It is much cheaper to decode than table.Metadata.
 type loggedVersion struct {
@@ -81,11 +77,4 @@ func (v *loggedVersion) decode(document []byte) error {
 		}
 	}
 	return nil
-}
-
-// refState holds the branches, tags and snapshot IDs of one metadata file. Comparing the states of consecutive files
-// shows whether a commit has dropped a ref together with its snapshot.
-type refState struct {
-	snapshots []int64
-	refs      map[string]namedRef // by name
 }

@@ -60,6 +60,13 @@ func (r namedRef) advice(ctx context.Context, tbl *table.Table) string {
 		r.Type, r.Name, r.SnapshotID, r.MetadataFile, textfmt.Command(ctx, "orphans", tablename.Of(tbl))+textfmt.Flag("accept-lost-ref", r.Name))
 }
 
+// refState holds the branches, tags and snapshot IDs of one metadata file. Comparing the states of consecutive files
+// shows whether a commit has dropped a ref together with its snapshot.
+type refState struct {
+	snapshots []int64
+	refs      map[string]namedRef // by name
+}
+
 // refState returns the snapshots and refs of v. If the table's maximum ref age is
 // invalid, no ref is considered past its maximum age.
 func (v *loggedVersion) refState() *refState {

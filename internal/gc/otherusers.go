@@ -26,7 +26,7 @@ const (
 	nobody       user = iota
 	otherCatalog      // an unresolved version references the file
 	lostRef           // a branch or tag that an expiration has dropped by accident references it
-	neighbor          // a table that stores files in the same directory references it
+	guestTable        // a table that stores files in the same directory references it
 	importer          // a table that has imported it, or has written it before moving out, references it
 )
 
@@ -121,14 +121,14 @@ func (u *otherUsers) of(ctx context.Context, path string) (user, error) {
 	if _, err := u.searchCatalog(ctx); err != nil {
 		return otherCatalog, err
 	}
-	if who, err := u.recordedUserOf(ctx, path); who != nobody {
+	if who, err := u.recordedUserOf(ctx, path); who != nobody || err != nil {
 		return who, err
 	}
 	if isUsed, err := u.lostRefUses(ctx, path); isUsed || err != nil {
 		return lostRef, err
 	}
 	if isUsed, err := u.guests.contains(ctx, path); isUsed || err != nil {
-		return neighbor, err
+		return guestTable, err
 	}
 	if isUsed, err := u.importers.use(ctx, path); isUsed || err != nil {
 		return importer, err
@@ -136,8 +136,8 @@ func (u *otherUsers) of(ctx context.Context, path string) (user, error) {
 	return nobody, nil
 }
 
-// recordedUserOf is like of, but knows only the unresolved versions and the importers in the table's records. It lets a
-// deleter drop the files that stay for long before the catalog is searched for their sake.
+// recordedUserOf is like of, but knows only the unresolved versions and the importers in the table's records. It does not
+// search the catalog, so a deleter can call it first to rule out files cheaply.
 func (u *otherUsers) recordedUserOf(ctx context.Context, path string) (_ user, err error) {
 	if u.unresolvedFiles == nil {
 		u.unresolvedFiles, err = filesOfVersions(ctx, u.storage, u.verdict.Unresolved, u.retained)

@@ -234,7 +234,9 @@ func (s *sweep) forEachBatch(ctx context.Context, files *result.FileSweep, maxOu
 // files. It leaves the second case to limitToBudget if a real run has a delete budget.
 func (s *sweep) measure(ctx context.Context, b *batch) {
 	isCheckedLater := s.opts.Budget != nil && !s.opts.DryRun // by limitToBudget
-	if mayBeGone := s.isResumed && !isCheckedLater; !mayBeGone && len(b.sizes) > 0 {
+	mayBeGone := s.isResumed && !isCheckedLater
+	needsLookup := mayBeGone || len(b.sizes) == 0
+	if !needsLookup {
 		return
 	}
 
@@ -320,7 +322,10 @@ func (s *sweep) filterOwned(paths []string, files *result.FileSweep, maxOutside 
 			if len(files.OutsidePaths) < maxOutside {
 				files.OutsidePaths = append(files.OutsidePaths, p)
 			}
-		case s.atBoundary.contains(p), tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
+		case s.atBoundary.contains(p):
+			// The file stays, because another expiration may have meant to keep it.
+		case tablepath.IsUnderAny(p, []string{records.Dir(s.current.Location())}):
+			// The file stays, because it is in compactor's own directory.
 		default:
 			own = append(own, p)
 		}
@@ -336,12 +341,13 @@ func (s *sweep) filterUnused(ctx context.Context, paths []string, files *result.
 	}
 
 	for _, p := range paths {
-		switch who, err := s.others.of(ctx, p); {
-		case who == neighbor && err != nil: // Only the files in the directory of that table are in doubt.
+		who, err := s.others.of(ctx, p)
+		switch {
+		case who == guestTable && err != nil: // Only the files in the directory of that table are in doubt.
 			s.note("kept expired files for orphan removal: " + err.Error())
 		case err != nil:
 			return nil, err
-		case who == neighbor:
+		case who == guestTable:
 			s.note("kept expired files that another table in the same location references")
 		case who == otherCatalog:
 			s.hasKeptUnresolved = true
@@ -349,6 +355,7 @@ func (s *sweep) filterUnused(ctx context.Context, paths []string, files *result.
 			files.Protected = &planner.Skip{Subject: unresolved[0], Reason: ownership.UnresolvedReason(ctx, s.current, unresolved)}
 		case who == nobody:
 			unused = append(unused, p)
+		default: // A lost ref or an importer keeps the file.
 		}
 	}
 	return unused, nil

@@ -72,28 +72,33 @@ func (s *sweep) execute(ctx context.Context, files *result.FileSweep) (isComplet
 	err := s.forEachBatch(ctx, files, maxFailuresShown, func(b batch) {
 		switch b.stage {
 		case stageContent:
-			deleted := d.limit == 0 && d.delete(ctx, b)
-			passComplete = passComplete && deleted
+			if d.stoppedBy != 0 || !d.delete(ctx, b) {
+				passComplete = false
+			}
 		case stageManifests:
-			deleted := passComplete && d.delete(ctx, b)
-			complete = complete && deleted
-			passComplete = true
+			if passComplete { // Otherwise the next run needs these manifests.
+				passComplete = d.delete(ctx, b)
+			}
+			complete = complete && passComplete
+			passComplete = true // The next pass begins.
 		default:
-			complete = complete && d.delete(ctx, b)
+			if complete { // Statistics files and manifest lists go last.
+				complete = d.delete(ctx, b)
+			}
 		}
 	})
 
-	files.LeftCode = d.limit
+	files.LeftCode = d.stoppedBy
 	err = cmp.Or(err, d.failure)
 	return complete && passComplete && err == nil, err
 }
 
 // deletion carries out the deletes of one call to sweep.execute. It counts them, and remembers why files remain.
 type deletion struct {
-	sweep   *sweep
-	files   *result.FileSweep // receives the counts
-	limit   result.LeftCode   // whether the delete budget or the deadline was reached; 0 if neither
-	failure error             // the first failed delete or lookup, or nil
+	sweep     *sweep
+	files     *result.FileSweep // receives the counts
+	stoppedBy result.LeftCode   // whether the delete budget or the deadline was reached; 0 if neither
+	failure   error             // the first failed delete or lookup, or nil
 }
 
 // delete deletes the files of b, or moves them to the trash, and reports whether all of them are gone. The result is
@@ -112,7 +117,7 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		n := min(len(remaining), trash.MaxChunkFiles)
 		if s.gracePeriod > 0 {
 			if len(remaining) < len(paths) && s.opts.IsOutOfTime != nil && s.opts.IsOutOfTime() {
-				d.limit = result.LeftAtDeadline
+				d.stoppedBy = result.LeftAtDeadline
 				s.lookups = 0
 				return false
 			}
@@ -124,7 +129,7 @@ func (d *deletion) delete(ctx context.Context, b batch) bool {
 		// Tables share the budget, so it may have shrunk since limitToBudget.
 		granted := s.opts.Budget.Reserve(len(chunk))
 		if granted < len(chunk) {
-			d.limit = result.LeftForNextExpiration
+			d.stoppedBy = result.LeftForNextExpiration
 			complete = false
 			chunk = chunk[:granted]
 			if granted == 0 {
@@ -179,17 +184,18 @@ func (d *deletion) fail(err error) {
 // required the trash.
 func (d *deletion) dispose(ctx context.Context, paths []string, sizes fileSizes) (failures []store.DeleteFailure) {
 	s, rep := d.sweep, &d.files.Trash
-	if !rep.IsUsed {
+	if !rep.IsUsed { // The step has never used the trash.
 		return s.others.delete(ctx, paths)
 	}
-	if s.gracePeriod == 0 {
+	if s.gracePeriod == 0 { // The step has given up the trash, so the report counts these files as bypassing it.
 		return d.bypassTrash(ctx, paths, sizes)
 	}
 
 	var uncopyable []string
 	for _, f := range s.others.moveToTrash(ctx, s.trash, paths, sizes, s.gracePeriod) {
 		isFull := store.IsFull(f.Err)
-		switch isUncopyable := isFull || errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores); {
+		isUncopyable := isFull || errors.Is(f.Err, store.ErrArchived) || errors.Is(f.Err, store.ErrDifferentStores)
+		switch {
 		case !isUncopyable:
 			failures = append(failures, f)
 		case s.opts.requiresTrash():
@@ -243,7 +249,7 @@ func (d *deletion) limitToBudget(ctx context.Context, b batch) (selected []strin
 		d.files.PlannedBytes -= b.sizes.sum(chunk) - b.sizes.sum(found)
 		selected = append(selected, found...)
 		if len(selected) > available {
-			d.limit = result.LeftForNextExpiration
+			d.stoppedBy = result.LeftForNextExpiration
 			return selected[:available], false
 		}
 	}

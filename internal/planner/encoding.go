@@ -240,7 +240,10 @@ func DecodeGroup(tbl *table.Table, o Options, next func(record any) error) (Grou
 	spec := tbl.Spec()
 	g := Group{
 		ID: header.ID, SpecID: first.Spec(), Lineage: files[0].FirstRowID != nil, Sorting: sorting,
-		keepsSpec: header.KeepsSpec, settles: header.Settles, isObserved: header.ObservedColumn != nil, options: &o, marks: d.marks,
+		keepsSpec: header.KeepsSpec, isObserved: header.ObservedColumn != nil, options: &o, marks: d.marks,
+	}
+	if header.Settles {
+		g.settle()
 	}
 	g.oldSpec = first.Spec() != spec.ID() && !g.keepsSpec
 	if !g.oldSpec {

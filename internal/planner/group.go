@@ -41,9 +41,6 @@ type Group struct {
 	Reason string
 	// SmallFiles counts inputs below the minimum size.
 	SmallFiles int
-	// IsRemainder reports whether the group is what remains of a planned group after other writers changed some of its
-	// files. Such a group is rewritten with as few as two files, regardless of Options.MinInputFiles.
-	IsRemainder bool
 
 	// Lineage reports whether the rows have row IDs, which the outputs preserve.
 	Lineage bool
@@ -55,17 +52,43 @@ type Group struct {
 	key       string
 	oldSpec   bool // the rows move from a previous spec to the current spec
 	keepsSpec bool // the rows stay in a previous spec
-	settles   bool // the partition is quiet and gets its final merge, for which two files are enough
-	// isCutToSpace marks a part of a group that lacks temporary space. Two files are enough for it.
-	isCutToSpace bool
-	heldBack     HeldBack // the partition's small files that the tiers hold back
-	options      *Options
-	marks        map[string]mark // why each file was selected, by path; may also have files that are not in Files
+	settles   bool // the partition is quiet and gets its final merge, which the names of the outputs record
+
+	// fewFilesReason says why two files are enough for a rewrite. If it is empty, Options.MinInputFiles applies.
+	fewFilesReason fewFilesReason
+
+	heldBack HeldBack // the partition's small files that the tiers hold back
+	options  *Options
+	marks    map[string]mark // why each file was selected, by path; may also have files that are not in Files
 
 	// isObserved reports whether Files are arranged in the observed order of their partition. If Sorting has keys, the
 	// rows are sorted in that order too.
 	isObserved  bool
 	wasRequeued bool // other writers have already invalidated one rewrite of these files; see Plan.Requeue
+}
+
+// fewFilesReason is a reason to rewrite a group of as few as two files. In a message, it follows the number of files.
+type fewFilesReason string
+
+const (
+	quietPartition fewFilesReason = "small files are left in a quiet partition"
+	remainder      fewFilesReason = "files are left of a group that other writers changed"
+	cutToSpace     fewFilesReason = "files can be sorted in the temporary space"
+)
+
+// AsRemainder returns g as what remains of a planned group that has lost some of its files.
+func (g Group) AsRemainder() Group {
+	g.fewFilesReason = remainder
+	return g
+}
+
+// IsRemainder reports whether g has lost some of the files with which it was planned.
+func (g Group) IsRemainder() bool { return g.fewFilesReason == remainder }
+
+// settle makes g the final merge of a quiet partition.
+func (g *Group) settle() {
+	g.settles = true
+	g.fewFilesReason = quietPartition
 }
 
 // mark records what the planner has found out about one data file: its reasons to be rewritten, if any, and the size of
@@ -189,12 +212,8 @@ func (g *Group) evaluate() string {
 		return fmt.Sprintf("%d files are outside the target size range", files)
 	case files > 1 && g.Bytes > g.options.TargetFileSize:
 		return fmt.Sprintf("%d files together exceed the target size", files)
-	case files > 1 && g.settles:
-		return fmt.Sprintf("%d small files are left in a quiet partition", files)
-	case files > 1 && g.IsRemainder:
-		return fmt.Sprintf("%d files are left of a group that other writers changed", files)
-	case files > 1 && g.isCutToSpace:
-		return fmt.Sprintf("%d files can be sorted in the temporary space", files)
+	case files > 1 && g.fewFilesReason != "":
+		return fmt.Sprintf("%d %s", files, g.fewFilesReason)
 	case g.Bytes > g.options.MaxFileSize:
 		return fmt.Sprintf("a file of %s exceeds the maximum size", humanize.IBytes(uint64(g.Bytes)))
 	default:
@@ -375,7 +394,7 @@ func (g Group) withinTempSpace() []Group {
 
 	var parts []Group
 	mergesFiles := false
-	g.isCutToSpace = true
+	g.fewFilesReason = cutToSpace
 	for _, files := range g.pack(limit) {
 		part, worthwhile := g.subgroup(files)
 		merges := worthwhile && part.Outputs < len(files)

@@ -181,7 +181,10 @@ func (p *Plan) CountSortedPartitions() (n int) {
 	isRewritten := entriesOf(p.Groups)
 	for _, data := range p.Snapshot.ByPartition() {
 		isLoaded := !p.Snapshot.IsBatch() || len(data) >= p.Snapshot.CountInPartition(data[0])
-		n += boolToInt(isLoaded && !slices.ContainsFunc(data, func(e *snapshot.Entry) bool { return !isRewritten[e] }))
+		keepsFile := slices.ContainsFunc(data, func(e *snapshot.Entry) bool { return !isRewritten[e] })
+		if isLoaded && !keepsFile {
+			n++
+		}
 	}
 	return n
 }

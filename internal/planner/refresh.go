@@ -144,7 +144,7 @@ func (p *Plan) Requeue(attempted Group, hasNewDeletes func(snapshot.File) bool) 
 	if n == 1 && changed == 0 {
 		return false
 	}
-	g.IsRemainder = true
+	g = g.AsRemainder()
 	for i := range n {
 		if part, hasWork := g.subgroup(g.Files[i*len(g.Files)/n : (i+1)*len(g.Files)/n]); hasWork {
 			part.ID = fmt.Sprintf("%s-%d", g.ID, i+1)
@@ -178,6 +178,5 @@ func (g Group) without(isChanged func(snapshot.File) bool) (Group, bool) {
 	if !slices.ContainsFunc(g.Files, isChanged) {
 		return g, true
 	}
-	g.IsRemainder = true
-	return g.subgroup(slices.DeleteFunc(slices.Clone(g.Files), isChanged))
+	return g.AsRemainder().subgroup(slices.DeleteFunc(slices.Clone(g.Files), isChanged))
 }

@@ -75,7 +75,9 @@ func (g *Group) holdBackLargeFiles(addedAt func(*snapshot.Entry) time.Time) Held
 		// Late rows must not cause a rewrite of the whole partition day after day. A quiet partition is therefore
 		// merged completely only once, which the name of the output records, and never for just a trickle of rows.
 		isTrickle := otherRows < largest.File.Count()/trickleDivisor
-		g.settles = isNeglected || (!isSettled(largest) && !isTrickle)
+		if isNeglected || (!isSettled(largest) && !isTrickle) {
+			g.settle()
+		}
 	}
 	if isNeglected || g.settles {
 		return HeldBack{}

@@ -54,7 +54,7 @@ func writeHealth(out *layout.Text, h inspect.Health, now time.Time, preview Prev
 		return
 	}
 
-	if slices.ContainsFunc(h.Steps, isDue) {
+	if hasDueStep(h) {
 		s.rows = append(s.rows, layout.Row{Label: "preview", Text: preview(enablingFlags([]inspect.Health{h})), IsCommand: true})
 	}
 
@@ -108,6 +108,8 @@ func stepVerdict(p inspect.StepPrediction) verdict {
 // isDue reports whether a step has work, even if only its flag would make a run do it.
 func isDue(p inspect.StepPrediction) bool { return p.Due || p.IfEnabled != "" }
 
+func hasDueStep(h inspect.Health) bool { return slices.ContainsFunc(h.Steps, isDue) }
+
 // isEventful reports whether a step is worth a line without --verbose.
 func isEventful(p inspect.StepPrediction) bool {
 	return stepVerdict(p) != idle || p.IsSkipped || p.IsOptedOut || isDisabledCompaction(p)
@@ -120,7 +122,7 @@ func isDisabledCompaction(p inspect.StepPrediction) bool {
 
 // enablingFlags returns the flags without which a run would not do all work that is due.
 func enablingFlags(tables []inspect.Health) (flags string) {
-	for _, step := range []string{result.StepExpire, result.StepOrphans} {
+	for _, step := range result.ScheduledSteps() {
 		needsFlag := func(p inspect.StepPrediction) bool { return p.Step == step && p.IfEnabled != "" }
 		if slices.ContainsFunc(tables, func(h inspect.Health) bool { return slices.ContainsFunc(h.Steps, needsFlag) }) {
 			flags += " --" + step

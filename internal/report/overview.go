@@ -126,7 +126,7 @@ func (v overview) write(out *layout.Text, preview Preview, o layout.Options) {
 	var listed []inspect.Health
 	omitted := 0
 	for _, h := range v.Tables {
-		isDue := slices.ContainsFunc(h.Steps, isDue) || healthVerdict(h) == waiting
+		isDue := hasDueStep(h) || healthVerdict(h) == waiting
 		if o.Verbose || droppedBy(h).Files > 0 || (isDue && len(listed) < maxListLines) {
 			listed = append(listed, h)
 		} else if isDue {
@@ -148,7 +148,7 @@ func (v overview) write(out *layout.Text, preview Preview, o layout.Options) {
 
 	out.Gap()
 	v.writeTotals(out, o)
-	if slices.ContainsFunc(v.Tables, func(h inspect.Health) bool { return slices.ContainsFunc(h.Steps, isDue) }) {
+	if slices.ContainsFunc(v.Tables, hasDueStep) {
 		out.Command("Preview", preview(enablingFlags(v.Tables)))
 	}
 	v.counts.write(out, v.problems, o)

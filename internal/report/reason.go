@@ -18,7 +18,7 @@ import (
 func Explain(s *result.Step, checkCommand string, err error) error {
 	if err != nil && !errors.Is(err, outcome.ErrSkipped) {
 		suggest := check.Suggest
-		if s.Step == result.StepExpire || s.Step == result.StepOrphans {
+		if result.EffectsOf(s.Step).DeletesFiles {
 			suggest = check.SuggestAllSnapshots
 		}
 		err = suggest(err, checkCommand)

@@ -37,7 +37,7 @@ func disabledReason(s result.Step) string {
 	}
 	switch {
 	case s.Detail != "":
-	case s.Step == result.StepExpire || s.Step == result.StepOrphans:
+	case result.EffectsOf(s.Step).DeletesFiles:
 		reason += "; enable it with run --" + s.Step
 	default:
 		reason += "; set " + s.Step + ".enabled in the policy"

@@ -1,24 +1,5 @@
 package result
 
-// Step names.
-const (
-	StepTTL        = "ttl"
-	StepCompact    = "compact"
-	StepPublish    = "publish" // commits the results of distributed compaction
-	StepManifests  = "manifests"
-	StepStatistics = "statistics"
-	StepExpire     = "expire"
-	StepOrphans    = "orphans"
-	StepRepair     = "repair"
-	StepRestore    = "restore"
-	StepUndo       = "undo" // gets back the rows that ttl has dropped
-)
-
-// ScheduledSteps returns the names of the steps that the run command runs, in order.
-func ScheduledSteps() []string {
-	return []string{StepTTL, StepCompact, StepManifests, StepStatistics, StepExpire, StepOrphans}
-}
-
 // Code says why a step ended as it did. The counts that go with it are in the [Step].
 type Code int
 

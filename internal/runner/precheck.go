@@ -123,7 +123,7 @@ func (t Target) precheck(ctx context.Context, j Job, memory int64) (result.Table
 	estimate := t
 	estimate.DryRun = true
 	estimate.ManifestsOnly = true
-	if _, needsPreparation, _ := estimate.prepare(ctx, j); needsPreparation {
+	if _, needsPreparation, _ := estimate.runPreparation(ctx, j); needsPreparation {
 		return result.Table{}, isUnknown
 	}
 	if _, err := t.MissedTTL(); err != nil {

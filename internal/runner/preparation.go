@@ -18,9 +18,9 @@ import (
 // result, and gets the same snapshots again in the next run.
 type Preparation func(ctx context.Context, t Target, snapshots []table.Snapshot) (result.Step, error)
 
-// prepare runs the job's Preparation on the table, and reports whether it has found work. The hint remembers which
-// snapshots were examined, so a table without new snapshots costs no request.
-func (t Target) prepare(ctx context.Context, j Job) (rep result.Step, hasWork bool, err error) {
+// runPreparation runs the job's Preparation on the table, and reports whether it has found work. The hint remembers
+// which snapshots were examined, so a table without new snapshots costs no request.
+func (t Target) runPreparation(ctx context.Context, j Job) (rep result.Step, hasWork bool, err error) {
 	isEnabled := func(op Operation) bool {
 		_, disabled := t.Disabled(op)
 		return !disabled

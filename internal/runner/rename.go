@@ -65,7 +65,8 @@ func (t Target) trackName(ctx context.Context, j Job) {
 	r, h := t.Runner, t.hint
 	entries := r.Config.NamedEntries()
 	deletes := slices.ContainsFunc(j.Steps, func(op Operation) bool {
-		return slices.Contains([]string{result.StepTTL, result.StepExpire, result.StepOrphans}, op.Traits().Name)
+		effects := result.EffectsOf(op.Traits().Name)
+		return effects.RemovesRows || effects.DeletesFiles
 	})
 	if len(entries) == 0 || (j.Explicit && !deletes) {
 		return

@@ -12,33 +12,46 @@ import (
 	"compactor/internal/result"
 )
 
-// longestWait simulates runs over 50 tables that always have work. A run ends after perRun tables, or at one of the first
-// killers tables. It returns the most runs that any table has needed to be started again.
-func longestWait(perRun, killers int, hasHint func(table int) bool) (longest int) {
-	const tables = 50
-	var stored [tables]attempt
-	var lastStart [tables]int
-	for n := 1; n <= 300; n++ {
-		now := time.Unix(int64(n)*3600, 0)
-		var runs []*tableRun
-		for i, last := range stored {
-			runs = append(runs, &tableRun{last: last})
-			if n > 200 { // Tables without a first attempt are placed at random.
-				longest = max(longest, n-lastStart[i])
-			}
+// simulatedLake has 50 tables that always have work. Each count selects the tables with the lowest numbers.
+type simulatedLake struct {
+	tablesPerRun      int // the tables that a run reaches before its time is up
+	crashingTables    int // these kill the process
+	tablesWithoutHint int // these cannot record that they were started
+}
+
+// longestWait returns the most runs that any table of the lake has to wait until it is started again.
+func longestWait(lake simulatedLake) (longest int) {
+	const (
+		tables = 50
+		runs   = 300
+		warmUp = 200 // Tables without a first attempt are placed at random, so the first runs do not count.
+	)
+	var hints [tables]attempt
+	var lastStartedIn [tables]int
+
+	for run := 1; run <= runs; run++ {
+		now := time.Unix(0, 0).Add(time.Duration(run) * time.Hour)
+		if run > warmUp {
+			longest = max(longest, run-slices.Min(lastStartedIn[:]))
 		}
 
-		for _, run := range schedule(runs, now)[:perRun] {
-			i := slices.Index(runs, run)
-			lastStart[i] = n
-			state := finished
-			if i < killers {
-				state = running
+		var all []*tableRun
+		for _, hint := range hints {
+			all = append(all, &tableRun{last: hint})
+		}
+		for _, started := range schedule(all, now)[:lake.tablesPerRun] {
+			table := slices.Index(all, started)
+			lastStartedIn[table] = run
+
+			crashes := table < lake.crashingTables
+			hint := attempt{Run: now, State: finished}
+			if crashes {
+				hint.State = running
 			}
-			if hasHint(i) {
-				stored[i] = attempt{Run: now, State: state}
+			if table >= lake.tablesWithoutHint {
+				hints[table] = hint
 			}
-			if state == running {
+			if crashes {
 				break
 			}
 		}
@@ -48,12 +61,11 @@ func longestWait(perRun, killers int, hasHint func(table int) bool) (longest int
 
 func TestSchedule_StarvesNoTable(t *testing.T) {
 	t.Parallel()
-	always := func(int) bool { return true }
-	require.Equal(t, 1, longestWait(50, 1, always), "a table that kills the process goes last")
-	require.Equal(t, 3, longestWait(50, 3, always))
-	require.Equal(t, 5, longestWait(10, 0, always), "short runs take the tables in rotation")
-	require.Less(t, longestWait(50, 1, func(int) bool { return false }), 40, "no table can store a hint")
-	require.Less(t, longestWait(50, 1, func(i int) bool { return i > 0 }), 40, "the killer cannot store a hint")
+	require.Equal(t, 1, longestWait(simulatedLake{tablesPerRun: 50, crashingTables: 1}), "a table that kills the process goes last")
+	require.Equal(t, 3, longestWait(simulatedLake{tablesPerRun: 50, crashingTables: 3}))
+	require.Equal(t, 5, longestWait(simulatedLake{tablesPerRun: 10}), "short runs take the tables in rotation")
+	require.Less(t, longestWait(simulatedLake{tablesPerRun: 50, crashingTables: 1, tablesWithoutHint: 50}), 40, "no table can store a hint")
+	require.Less(t, longestWait(simulatedLake{tablesPerRun: 50, crashingTables: 1, tablesWithoutHint: 1}), 40, "the crashing table cannot store a hint")
 }
 
 // A precheck has stored the hint of such a table, so its place need not be left to chance.
@@ -69,23 +81,27 @@ func TestSchedule_TableThatWasNeverReachedGoesFirst(t *testing.T) {
 
 func TestClaimTimeout_LeavesTimeForOtherTables(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		duration, left, want           time.Duration // in minutes
-		othersWait, hasWorked, isShort bool
+	const minute = time.Minute
+	for name, c := range map[string]struct {
+		maxDuration, timeLeft time.Duration
+		othersWait, hasWorked bool
+		want                  time.Duration
+		wantShort             bool
 	}{
-		{duration: 50, left: 50, othersWait: true, want: 10},
-		{duration: 8, left: 7, othersWait: true, want: 2},
-		{duration: 8, left: 7, want: 7},
-		{duration: 8, left: 1, want: 1, isShort: true},
-		{duration: 8, left: 1, othersWait: true, hasWorked: true, want: 2},
+		"a long run has the configured timeout":    {maxDuration: 50 * minute, timeLeft: 50 * minute, othersWait: true, want: 10 * minute},
+		"a short run leaves time for other tables": {maxDuration: 8 * minute, timeLeft: 7 * minute, othersWait: true, want: 2 * minute},
+		"the last table may use all the time":      {maxDuration: 8 * minute, timeLeft: 7 * minute, want: 7 * minute},
+		"the deadline cuts the wait short":         {maxDuration: 8 * minute, timeLeft: minute, want: minute, wantShort: true},
+		"finished work may wait past the deadline": {maxDuration: 8 * minute, timeLeft: minute, othersWait: true, hasWorked: true, want: 2 * minute},
 	} {
 		now := time.Now()
 		r := &Runner{Config: new(config.Config)}
-		r.Config.Claim.Timeout = config.Duration(10 * time.Minute)
-		r.Budget = Budget{Now: func() time.Time { return now }, MaxDuration: c.duration * time.Minute, Deadline: now.Add(c.left * time.Minute)}
+		r.Config.Claim.Timeout = config.Duration(10 * minute)
+		r.Budget = Budget{Now: func() time.Time { return now }, MaxDuration: c.maxDuration, Deadline: now.Add(c.timeLeft)}
 
 		timeout, isShort := Target{Runner: r, othersWait: c.othersWait}.claimTimeout(c.hasWorked)
-		require.Equal(t, []any{c.want * time.Minute, c.isShort}, []any{timeout, isShort}, c)
+		require.Equal(t, c.want, timeout, name)
+		require.Equal(t, c.wantShort, isShort, name)
 	}
 }
 

@@ -89,7 +89,7 @@ func (t Target) Disabled(op Operation) (_ result.Step, disabled bool) {
 		rep.Detail = t.optOut(op)
 
 		// Enabling the step would not help if the table forbids deletes.
-		deletes := rep.Step == result.StepExpire || rep.Step == result.StepOrphans
+		deletes := result.EffectsOf(rep.Step).DeletesFiles
 		if deletes && outcome.LimitationOf(ownership.MayDelete(t.Table.Properties())) == outcome.LimitationGCDisabled {
 			rep.Detail = "table property " + table.GCEnabledKey
 		}

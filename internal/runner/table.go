@@ -72,7 +72,7 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 			fail(r.explainReadLimit(r.explainLostMetadata(ctx, ident, err), out.Table, j))
 			break
 		}
-		if tgt.Table == nil {
+		if tgt.Table == nil { // A SelfLoading step has done its work while loading.
 			break
 		}
 
@@ -81,6 +81,8 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		if len(out.Steps) == 0 {
 			tgt.trackName(ctx, j)
 			tgt.warnAboutProperties()
+
+			// A scheduled run fails if a ttl entry was probably meant for this table, but does not match it.
 			if rep, err := tgt.MissedTTL(); err != nil && !j.Explicit {
 				out.Steps = append(out.Steps, rep)
 				errs = append(errs, tgt.logFailure(rep, err))
@@ -88,7 +90,9 @@ func (r *Runner) runTable(ctx context.Context, ident table.Identifier, j Job, tu
 		}
 		stepTarget = tgt.forStep(op, j)
 		if i == 0 {
-			if rep, hasWork, err := stepTarget.prepare(ctx, j); hasWork {
+			// The preparation may change storage: it restores trashed files that a slow writer has committed since.
+			rep, hasWork, err := stepTarget.runPreparation(ctx, j)
+			if hasWork {
 				out.Steps = append(out.Steps, rep)
 				errs = append(errs, err)
 			}

@@ -252,7 +252,7 @@ func (c coldFrontClaim) contentionCheck(server *pgServer) contentionCheck {
 
 	return server.checkOnObserver(func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		for _, ref := range c.refs {
-			if contended, err := server.isLockContended(ctx, conn, coldFrontLockKey, ref, c.pid); contended {
+			if contended, err := server.isLockContended(ctx, conn, coldFrontLockKey, ref, c.pid); contended || err != nil {
 				return true, err
 			}
 		}

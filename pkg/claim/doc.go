@@ -119,8 +119,9 @@
 //
 // A key names a table by realm, namespace and name. If it also has the table's UUID, Acquire takes a
 // second lock on the UUID, in the same session. Writers that spell the name differently then still
-// exclude each other. A writer releases the name before it queues for the UUID, and never waits for the
-// name while it holds the UUID. ColdFront mode needs no second lock.
+// exclude each other. A granted claim holds both locks. To avoid a deadlock while it acquires them, a writer
+// releases the name before it queues for the UUID, and never waits for the name while it holds the UUID.
+// ColdFront mode needs no second lock.
 //
 // # Other languages
 //

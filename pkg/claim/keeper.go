@@ -296,14 +296,16 @@ func (k *keeper) retainLostClaim(base context.Context, sendsRelease bool) {
 				continue
 			}
 			req.reply <- reply{err: free()}
+			return
 		case <-due.C:
 			if err := free(); err != nil {
 				k.log.Warn().Str("table", k.key.String()).Err(err).Msg("failed to release lost claim")
 			}
+			return
 		case <-base.Done():
 			k.abandon()
+			return
 		}
-		return
 	}
 }
 

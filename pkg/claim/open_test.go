@@ -192,7 +192,7 @@ func TestOpen_LoginErrors(t *testing.T) {
 	} {
 		require.NotContains(t, requireSetupError(t, claim.Config{Mode: claim.ModeAdvisory, DSN: dsn}).Error(), "s3cret")
 
-		_, err := bakery.Examine(t.Context(), bakery.Node{Name: "n1", DSN: dsn}, bakery.Thresholds{})
+		err := bakery.ExamineAll(t.Context(), []bakery.Node{{Name: "n1", DSN: dsn}}, bakery.Thresholds{})[0].Err
 		require.ErrorContains(t, err, "node n1")
 		require.NotContains(t, err.Error(), "s3cret")
 	}

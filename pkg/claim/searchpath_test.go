@@ -51,7 +51,7 @@ func TestSearchPath_BakeryAdministration(t *testing.T) {
 	db := testenv.Postgres(t)
 	db.ShadowBuiltins(t)
 	claimtest.InstallBakery(t, db.DSN)
-	_, err := bakery.Examine(t.Context(), bakery.Node{Name: "n1", DSN: db.DSN}, bakery.Thresholds{})
+	err := bakery.ExamineAll(t.Context(), []bakery.Node{{Name: "n1", DSN: db.DSN}}, bakery.Thresholds{})[0].Err
 	require.NoError(t, err)
 
 	t.Run("transaction pooling", func(t *testing.T) {

@@ -186,6 +186,7 @@ func (op compactOp) Run(ctx context.Context, t runner.Target) (rep result.Step, 
 	defer endProgress()
 	ctx = t.Runner.Budget.ShareUploads(ctx)
 
+	// With apply_deletes_every, a periodic sweep rewrites every data file that has deletes.
 	var sweep *deleteSweep
 	if t.IsScheduled() && t.Policy.Compact.ApplyDeletesEvery > 0 {
 		if sweep, err = loadSweep(ctx, t); err != nil {
@@ -306,7 +307,7 @@ func (op compactOp) options(t runner.Target) (_ distributed.Options, endProgress
 		ServerSideCopy: splice.CopyMode(p.ServerSideCopy),
 		Verify:         op.Verify,
 		Progress:       bars.update,
-	}).WithFaults(runner.Hooked(r, engine.Faults{}))
+	}).WithFaults(runner.Hooked(r, engine.Faults{})) // Only tests set a hook.
 
 	return distributed.Options{
 		Commit:   rewriteConfig(t),

@@ -216,6 +216,7 @@ func (m *Maintainer) Run(ctx context.Context, tables Tables, o RunOptions) (Repo
 // Repairing, restoring and a sharded compaction require tables to be the name of exactly one table. The ttl step
 // requires names.
 func (m *Maintainer) Apply(ctx context.Context, tables Tables, steps ...Step) (Report, error) {
+	// A nil pointer, such as (*CompactOptions)(nil), counts too.
 	isNil := func(step Step) bool { return !reflect.Indirect(reflect.ValueOf(step)).IsValid() }
 	if len(steps) == 0 || slices.ContainsFunc(steps, isNil) {
 		return Report{}, outcome.Usagef("a step is missing; use Run to apply the steps of the policy")
@@ -297,7 +298,8 @@ func onlyStep(rep *runner.Report, err error) (result.Step, error) {
 // as ErrInvalid or ErrConflict. The public methods defer it, so that callers also get ErrStopped for a cancellation
 // outside of a step, such as while tables are listed. A nil *err stays nil.
 func markStopped(ctx context.Context, err *error) {
-	if *err = outcome.WithCancelCause(ctx, *err); ctx.Err() != nil && outcome.IsUnclassified(*err) {
+	*err = outcome.WithCancelCause(ctx, *err)
+	if ctx.Err() != nil && outcome.IsUnclassified(*err) {
 		*err = outcome.Mark(ErrStopped, *err)
 	}
 }
@@ -305,7 +307,13 @@ func markStopped(ctx context.Context, err *error) {
 // atMostOne checks options that exclude each other. isSet has one element per option. If more than one is true,
 // atMostOne returns an ErrInvalid that says that names "cannot be combined".
 func atMostOne(names string, isSet ...bool) error {
-	if first := slices.Index(isSet, true); slices.Contains(isSet[first+1:], true) {
+	count := 0
+	for _, set := range isSet {
+		if set {
+			count++
+		}
+	}
+	if count > 1 {
 		return outcome.Usagef("%s cannot be combined", names)
 	}
 	return nil

@@ -151,8 +151,8 @@ type Built struct {
 // ChunkBytes returns the average size of the column chunks.
 func (b *Built) ChunkBytes() int64 { return b.PageBytes / int64(max(1, len(b.chunks))) }
 
-// MovedBodies returns the body of each data page in the chunks that have moved pages. That of a page which is moved as
-// it is aliases its input.
+// MovedBodies returns the body of each data page in the chunks that have moved pages. If a page was moved unchanged, its
+// body shares memory with the input.
 func (b *Built) MovedBodies() (bodies [][]byte) {
 	for _, chunk := range b.chunks {
 		if chunk.Counts.Moved == 0 {
@@ -175,7 +175,8 @@ func (b *Built) DictionaryBytes() (n int64) {
 }
 
 // Concatenate builds one row group from row groups that are loaded. It fails if an input is unsupported or
-// corrupt. If there are several, the error may also wrap column.ErrExpanded.
+// corrupt. With several row groups, it may also fail with column.ErrExpanded: their values overflow one dictionary, so
+// the caller should try fewer.
 func (b *Builder) Concatenate(ctx context.Context, rowGroups []RowGroup) (*Built, error) {
 	inputs, err := newInputs(b.schema, rowGroups, &b.opts)
 	if err != nil {
@@ -190,7 +191,7 @@ func (b *Builder) buildChunk(i int, inputs *inputs) (*column.Output, error) {
 		return nil, err
 	}
 	o := b.opts.columnOptions(b.columns[i])
-	o.MayExpand = len(inputs.rowGroups) == 1
+	o.MayExpand = len(inputs.rowGroups) == 1 // The caller could not try fewer.
 	return column.Build(b.columns[i].Descriptor, parts, &b.decisions[i], o)
 }
 

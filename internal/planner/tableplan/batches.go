@@ -14,7 +14,7 @@ import (
 // Batches plans a table of any size within Options.Memory, as a sequence of plans. Call Next while More is true, and
 // then Close.
 //
-// A table whose manifest entries fit in memory has one plan, which without Cold is the same as that of New. A larger
+// A table whose manifest entries fit in memory has one plan. A larger
 // table is first surveyed: its entries are indexed in a temporary file. It is then divided into batches, each of which
 // has whole partitions or a slice of one partition. Files that are added after the survey belong to no batch. A table
 // that must be skipped, or that has no work in the manifests outside Cold, can end after one plan whatever its size.

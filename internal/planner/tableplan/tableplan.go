@@ -13,17 +13,6 @@ import (
 	"compactor/internal/planner"
 )
 
-// New plans the current snapshot of tbl; see [planner.New]. It reads no data and writes nothing. It holds all
-// live files in memory; use [Batches] for tables of any size. It fails if a manifest cannot be read or the
-// options are invalid.
-func New(ctx context.Context, tbl *table.Table, o planner.Options) (*planner.Plan, error) {
-	r, err := planner.NewRequest(tbl, o)
-	if err != nil {
-		return nil, err
-	}
-	return build(ctx, tbl, r, snapshot.NewLoader(), 0)
-}
-
 // Replan makes a new plan for the current snapshot of tbl, a later version of the table that p was made for. Unlike
 // Refresh, it selects files and forms groups again. It reuses the options and cached manifests of p, and covers the
 // same batch if p covers only a part of the table. It does not modify p.

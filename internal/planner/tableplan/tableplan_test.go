@@ -18,7 +18,7 @@ import (
 
 func plan(e *localtable.Table, o planner.Options) *planner.Plan {
 	e.T.Helper()
-	p, err := New(e.T.Context(), e.Load(), o)
+	p, err := NewBatches(o, "").Next(e.T.Context(), e.Load())
 	require.NoError(e.T, err)
 	return p
 }
@@ -71,7 +71,7 @@ func TestPlan_FileSelection(t *testing.T) {
 				c.o.RewriteAll = true
 			}
 
-			p, err := New(t.Context(), e.Load(), c.o)
+			p, err := NewBatches(c.o, "").Next(t.Context(), e.Load())
 			require.NoError(t, err)
 			assert.ElementsMatch(t, c.want, plannedGroups(p))
 			if name != "by bounds" {

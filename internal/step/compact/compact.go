@@ -190,6 +190,8 @@ func (c *Compaction) RunOn(ctx context.Context, tbl *table.Table, workers Worker
 		if err := c.heal(ctx); err != nil {
 			return err
 		}
+
+		// The failed attempt has recorded its groups as left over, which would keep execute from planning more batches.
 		c.committer.Result.Limits = result.Limits{}
 		err = c.execute(ctx)
 	}
@@ -226,7 +228,9 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 	if err == nil {
 		err = c.rejectLostDeletes(ctx, tbl)
 	}
-	switch committer := c.committer; {
+
+	committer := c.committer
+	switch {
 	case err != nil:
 		return false, err
 	case found:
@@ -236,8 +240,11 @@ func (c *Compaction) Plan(ctx context.Context, tbl *table.Table) (due bool, err 
 
 		// Check the table before any file is written. A rewrite could turn an error in the metadata into wrong rows. An
 		// earlier run has checked the manifests that the plan skipped.
-		if err := committer.CheckWritable(ctx, tbl); err != nil || c.opts.ManifestsOnly {
+		if err := committer.CheckWritable(ctx, tbl); err != nil {
 			return true, err
+		}
+		if c.opts.ManifestsOnly { // This kind of dry run only predicts the work.
+			return true, nil
 		}
 		var unread *snapshot.Cold
 		if committer.Result.ManifestsSkipped > 0 {

@@ -31,7 +31,7 @@ import (
 
 // currentPlan fails if a data file has two deletion vectors.
 func currentPlan(f *steptest.Fixture) *planner.Plan {
-	p, err := tableplan.New(f.T.Context(), f.Load(), planner.Options{})
+	p, err := tableplan.NewBatches(planner.Options{}, "").Next(f.T.Context(), f.Load())
 	require.NoError(f.T, err)
 	return p
 }

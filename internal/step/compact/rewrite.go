@@ -170,7 +170,10 @@ func (rr *rewriteRounds) rewrite(ctx context.Context, r *commit.Round, groups []
 		if err != nil {
 			return nil, err
 		}
-		return results, rr.compaction.rewriter.Verify(ctx, r.Table, results) // It may skip corrupt inputs.
+
+		// Verify updates the results in place: if an input proves corrupt, it rewrites the group without that input.
+		err = rr.compaction.rewriter.Verify(ctx, r.Table, results)
+		return results, err
 	}
 	started := time.Now()
 	results, err := rr.workers.Rewrite(ctx, r.Table, groups)
@@ -257,7 +260,8 @@ func (rc *roundCommit) requeue(ctx context.Context) error {
 				return false
 			}
 			referenced, err := c.plan.Snapshot.ReferencedFiles(ctx, storage, d)
-			return err == nil && (referenced == nil || slices.Contains(referenced, f.Data.FilePath()))
+			isFileScoped := referenced == nil // Such a delete file applies only to f, so it was not read.
+			return err == nil && (isFileScoped || slices.Contains(referenced, f.Data.FilePath()))
 		})
 	}
 
@@ -270,7 +274,8 @@ func (rc *roundCommit) requeue(ctx context.Context) error {
 			const reason = "other writers keep invalidating its rewrite; raise claim.max_hold (--max-hold), or run at a quieter time"
 			c.Tally.Skip(planner.Skip{Subject: "group " + g.ID, Reason: reason, Files: len(g.Files), Bytes: g.Bytes})
 		}
-		c.Tally.splitGroup(len(c.plan.Groups) - before + 1)
+		parts := len(c.plan.Groups) - before + 1 // The groups that replace g, if any.
+		c.Tally.recordSplit(parts)
 	}
 	return nil
 }

@@ -112,7 +112,9 @@ func (rw *Rewritten) dropIfFallingBehind(head *planner.Plan) {
 	}
 
 	maxHold := rw.compaction.committer.Config().MaxHold
-	if outlastedHold := maxHold > 0 && rw.lastRebase > max(maxHold, commit.MinCommitHold); outlastedHold && 2*deletes > rw.lastDeletes {
+	outlastedHold := maxHold > 0 && rw.lastRebase > max(maxHold, commit.MinCommitHold)
+	hasHalved := 2*deletes <= rw.lastDeletes
+	if outlastedHold && !hasHalved {
 		for _, r := range changed {
 			r.Err = errFallingBehind
 		}
@@ -120,7 +122,8 @@ func (rw *Rewritten) dropIfFallingBehind(head *planner.Plan) {
 	rw.lastDeletes = deletes
 }
 
-// Stage implements commit.Prepared.
+// Stage writes the manifests that replace the inputs with the outputs in tbl, and returns the commit request without
+// sending it. It implements commit.Prepared.
 func (rw *Rewritten) Stage(ctx context.Context, tbl *table.Table) (table.TableCommit, commit.Change, error) {
 	// Removing data files would stop Flink's equality delete converter for good. Plan has checked for a converter, but
 	// one may have started since, and published results do not go through Plan.

@@ -144,9 +144,9 @@ func (t *Tally) setTableSize(live snapshot.Totals) {
 	t.rep.Before = result.TableSize{Files: live.Files, Bytes: live.Bytes, Rows: live.Rows, PrunedFiles: live.PrunedFiles}
 }
 
-// splitGroup updates the number of groups after one group was split into parts for another attempt. It does nothing for
+// recordSplit updates the number of groups after one group was split into parts for another attempt. It does nothing for
 // fewer than two parts.
-func (t *Tally) splitGroup(parts int) {
+func (t *Tally) recordSplit(parts int) {
 	if parts < 2 {
 		return
 	}

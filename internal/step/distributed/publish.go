@@ -135,7 +135,7 @@ func (c *coordinator) leaveGroupsWithoutResult(ctx context.Context, current *tab
 		return fmt.Errorf("plan %s: %w", c.committer.Name(), err)
 	}
 	for _, g := range head.Groups {
-		if !hasResult[g.ID] && !g.IsRemainder {
+		if !hasResult[g.ID] && !g.IsRemainder() {
 			c.compaction.Tally.Leave(g)
 			c.committer.Result.Distribution.MissingResults++
 			c.committer.Result.Groups++

@@ -159,7 +159,9 @@ func Run(ctx context.Context, cfg commit.Config, tbl *table.Table, o Options) (r
 	onlySweepFailed := committer.Result.Code == result.CleanupIncomplete && ctx.Err() == nil
 	isHealthy := err == nil || outcome.LimitationOf(err) != "" || onlySweepFailed
 	if isHealthy && !o.KeepFiles && !o.SkipPurge {
-		err = cmp.Or(e.purge(ctx, tbl), err)
+		if purgeErr := e.purge(ctx, tbl); purgeErr != nil {
+			err = purgeErr // It matters more than a limitation or an incomplete sweep.
+		}
 	}
 	details.Files.Trash.Purge = e.purged
 	e.purged.AddTo(&committer.Result, o.DryRun)
@@ -366,8 +368,12 @@ func (e *expiration) execute(ctx context.Context, tbl *table.Table, plan expirat
 	e.rep.Resumed = e.cleanup.Unfinished()
 	if (budget != nil || isFull) && e.rep.Resumed > 0 {
 		expirationPlan{}.addTo(e.rep, tbl)
-		if err := e.sweep(ctx); err != nil || !plan.commits() || budget.IsExhausted() || e.cleanup.IsPending() {
+		if err := e.sweep(ctx); err != nil {
 			return err
+		}
+		mayExpireMore := plan.commits() && !budget.IsExhausted() && !e.cleanup.IsPending()
+		if !mayExpireMore {
+			return nil // The sweep has concluded the step.
 		}
 	}
 
@@ -573,7 +579,8 @@ func (c *expirationCommit) Committed(int64) {
 		e.rep.OldLeft = new(max(0, *e.rep.OldLeft-len(c.plan.snapshots)))
 	}
 
-	// The next commit must name only snapshots that exist. Some are left, so it does not select them by age.
+	// Remove the expired IDs from the options, because planByID rejects unknown snapshots. That cannot empty the list,
+	// which would make the next commit select snapshots by age.
 	if !c.isWhole {
 		isExpired := history.IDSet(c.plan.ids())
 		e.opts.SnapshotIDs = slices.DeleteFunc(slices.Clone(e.opts.SnapshotIDs), func(id int64) bool { return isExpired[id] })

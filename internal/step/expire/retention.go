@@ -163,7 +163,7 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 		}
 
 		own := newRetention()
-		own.reachable = r.reachable
+		own.reachable = r.reachable // Shared, so that addBranch can stop where another branch has been.
 		own.keep[head.SnapshotID] = true
 		if ref.SnapshotRefType == table.BranchRef {
 			own.addBranch(meta, ref, o, now)
@@ -200,11 +200,14 @@ func planByAge(meta table.Metadata, o Options, now time.Time) (expirationPlan, e
 
 		// A recent snapshot that no ref reaches may be a staged write.
 		recentlyStaged := !r.reachable[id] && isRecent
-		switch {
-		case !r.keep[id] && !recentlyStaged:
+		if !r.keep[id] && !recentlyStaged {
 			plan.snapshots = append(plan.snapshots, s)
-		case isRecent || keptByRefs[id] || id == refs[table.MainBranch].SnapshotID:
-		case !r.formerHeads[id] && !recentPath[id]:
+			continue
+		}
+
+		isMainHead := id == refs[table.MainBranch].SnapshotID
+		hasOtherReason := isRecent || isMainHead || keptByRefs[id] || r.formerHeads[id] || recentPath[id]
+		if !hasOtherReason {
 			plan.keptByCount++
 		}
 	}
@@ -265,8 +268,8 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 	recentlyHead := false
 	for s := range history.Ancestry(meta, meta.SnapshotByID(ref.SnapshotID)) {
 		// The retained snapshots are contiguous: once a snapshot expires, so do its ancestors.
-		isSpecified := kept < minSnapshots || ageMillis(*s, now) <= maxAge
-		keeping = keeping && (isSpecified || recentlyHead)
+		isKeptBySpec := kept < minSnapshots || ageMillis(*s, now) <= maxAge
+		keeping = keeping && (isKeptBySpec || recentlyHead)
 		if !keeping && r.reachable[s.SnapshotID] {
 			return // Another branch has reached all ancestors too.
 		}
@@ -279,8 +282,9 @@ func (r retention) addBranch(meta table.Metadata, ref table.SnapshotRef, o Optio
 			kept++
 		}
 
-		// A branch with a longer retention than the table must not extend that of main.
-		if keeping && !isSpecified && maxAge <= o.OlderThan.Milliseconds() {
+		// planByAge retains all of main back to each former head. A branch with a longer retention than the table
+		// therefore adds none.
+		if keeping && !isKeptBySpec && maxAge <= o.OlderThan.Milliseconds() {
 			r.formerHeads[s.SnapshotID] = true
 		}
 

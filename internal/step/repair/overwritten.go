@@ -9,6 +9,7 @@ import (
 
 	"github.com/apache/iceberg-go/table"
 
+	"compactor/internal/catalog"
 	"compactor/internal/catalog/ownership"
 	"compactor/internal/check"
 	"compactor/internal/commit"
@@ -36,7 +37,7 @@ type overwriteWatch struct {
 // watchOverwrite notes the metadata files of a table whose entry is about to move from the file from to target. It
 // returns nil for a catalog that swaps atomically.
 func watchOverwrite(ctx context.Context, cat commit.Repointer, from string, target *table.Table) (*overwriteWatch, error) {
-	if cat.IsMetastore() {
+	if catalog.RepointsAtomically(cat) {
 		return nil, nil //nolint:nilnil // A nil watch reports nothing.
 	}
 

@@ -224,8 +224,8 @@ var commitGuards = []guard{
 	{
 		name:        "the files of a request that may have applied are kept",
 		file:        "internal/commit/transaction.go",
-		snippet:     "isCertain = isCertain && !t.keepsFiles",
-		replacement: "",
+		snippet:     "case !isCertain || t.keepsFiles:",
+		replacement: "case !isCertain:",
 		test:        "TestResolve_KeepsFilesOfUnansweredRequest",
 	},
 	{
@@ -262,8 +262,8 @@ var commitGuards = []guard{
 	{
 		name:        "the files of a failed round are deleted",
 		file:        "internal/commit/transaction.go",
-		snippet:     "if isCertain && len(unused) > 0 {",
-		replacement: "if isCertain && t.applied != nil {",
+		snippet:     "case !isCertain || t.keepsFiles:",
+		replacement: "case !isCertain || t.keepsFiles || t.applied == nil:",
 		test:        "TestSteps_FaultAtEveryCall/compact:",
 	},
 	{

@@ -96,15 +96,15 @@ var expireGuards = []guard{
 	{
 		name:        "a resumed cleanup leaves the files that a later expiration has kept",
 		file:        "internal/gc/sweep.go",
-		snippet:     "case s.atBoundary.contains(p), ",
-		replacement: "case ",
+		snippet:     "case s.atBoundary.contains(p):",
+		replacement: "case false:",
 		test:        "TestCleanup_LeavesKeptFiles",
 	},
 	{
 		name:        "keeping files withdraws the intent of a killed expiration",
 		file:        "internal/gc/cleanup.go",
-		snippet:     "return !r.hasAny(history.IDs(expiring))",
-		replacement: "return true",
+		snippet:     "if entry.hasAny(ids) {",
+		replacement: "if entry.hasAny(ids) && false {",
 		test:        "TestCleanup_LeavesKeptFiles",
 	},
 	{

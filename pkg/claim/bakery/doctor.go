@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Thresholds holds the thresholds above which Examine reports a finding. Zero fields use the defaults.
+// Thresholds holds the thresholds above which ExamineAll reports a finding. Zero fields use the defaults.
 type Thresholds struct {
 	// RetainedWAL is how many bytes of WAL a peer's replication slot may retain before it is reported as a warning;
 	// default 1 GiB.
@@ -45,8 +45,8 @@ func (e *examination) add(s Severity, code, remedy, format string, args ...any) 
 	e.findings = append(e.findings, Finding{Severity: s, Code: code, Node: e.Name, Text: fmt.Sprintf(format, args...), Remedy: remedy})
 }
 
-// LocalNode is the [Node.Name] to pass to [Examine] if the caller does not know the node's name. With any other name,
-// Examine reports a finding if the database has a different name in its mesh.
+// LocalNode is the [Node.Name] to pass to [ExamineAll] if the caller does not know the node's name. With any other name,
+// ExamineAll reports a finding if the database has a different name in its mesh.
 const LocalNode = "here"
 
 // Diagnosis is the result of examining one node.
@@ -57,19 +57,13 @@ type Diagnosis struct {
 	Err error
 }
 
-// Examine diagnoses one node. No findings means that the node is healthy and all its peers respond. Each node sees only
-// its own side of the replication between two nodes, so use [ExamineAll] for a mesh.
+// ExamineAll returns a diagnosis for each node, in order. No findings means that the node is healthy and all its peers
+// respond. Each node sees only its own side of the replication between two nodes, so pass all nodes of a mesh. ExamineAll
+// then also reports nodes that are not each other's peers, and different databases that identify as the same node, as
+// after a backup of one node was restored to another.
 //
-// Zero fields of l select the default thresholds. Examine writes only a temporary request to the peers, and requires
-// the bakery_owner role. An error means that the checks could not be completed. It is safe to retry.
-func Examine(ctx context.Context, n Node, l Thresholds) ([]Finding, error) {
-	d := ExamineAll(ctx, []Node{n}, l)[0]
-	return d.Findings, d.Err
-}
-
-// ExamineAll is like Examine for several nodes, and returns a diagnosis for each, in order. It also reports different
-// databases that identify as the same node, as after a backup of one node was restored to another, and nodes that are
-// not each other's peers.
+// Zero fields of l select the default thresholds. ExamineAll writes only a temporary request to the peers, and requires
+// the bakery_owner role. It is safe to retry.
 func ExamineAll(ctx context.Context, nodes []Node, l Thresholds) []Diagnosis {
 	diagnoses := make([]Diagnosis, len(nodes))
 	members := make([]*member, len(nodes))

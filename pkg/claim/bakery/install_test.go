@@ -14,10 +14,15 @@ import (
 	"compactor/pkg/claim/bakery"
 )
 
+func examine(tb testing.TB, n bakery.Node) ([]bakery.Finding, error) {
+	d := bakery.ExamineAll(tb.Context(), []bakery.Node{n}, bakery.Thresholds{})[0]
+	return d.Findings, d.Err
+}
+
 // findingCodes returns the codes of the doctor's findings for n.
 func findingCodes(tb testing.TB, n bakery.Node) []string {
 	tb.Helper()
-	found, err := bakery.Examine(tb.Context(), n, bakery.Thresholds{})
+	found, err := examine(tb, n)
 	require.NoError(tb, err)
 	var list []string
 	for _, f := range found {
@@ -495,7 +500,7 @@ func TestExamine_ReportsProblems(t *testing.T) {
 	_, err := conn.Exec(t.Context(), `SELECT bakery.claim('lake"s"."t"', 'x')`)
 	require.ErrorContains(t, err, "heartbeats")
 
-	_, err = bakery.Examine(t.Context(), m.plan.Nodes[0], bakery.Thresholds{})
+	_, err = examine(t, m.plan.Nodes[0])
 	require.ErrorContains(t, err, "BK005", "the peers cannot be probed")
 	mustExec(t, a, "GRANT pg_read_all_stats TO bakery_owner")
 	require.Subset(t, findingCodes(t, m.plan.Nodes[0]),

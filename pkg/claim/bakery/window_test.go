@@ -62,7 +62,7 @@ func TestInstall_ChangesWindowSafely(t *testing.T) {
 	require.Equal(t, []string{"00:01:00", "none"}, m.windows(t))
 	_, err := m.session(t, 1).Exec(t.Context(), "CALL bakery.acquire($1, 'writer')", keyOf("other"))
 	require.ErrorContains(t, err, "a change of the window is unfinished")
-	findings, err := bakery.Examine(t.Context(), m.plan.Nodes[1], bakery.Thresholds{})
+	findings, err := examine(t, m.plan.Nodes[1])
 	require.NoError(t, err)
 	require.Equal(t, "window", findings[0].Code)
 
