@@ -89,7 +89,8 @@ func TestRepoint_LakekeeperGetsNoAdviceToDrop(t *testing.T) {
 
 	r := u.runCommand(commands[0])
 	require.Equal(t, 3, r.code, r.stdout)
-	require.NotContains(t, r.stdout, "drop_table")
+	require.Contains(t, r.stdout, "do not drop it")
+	require.NotContains(t, r.stdout, "Remove a catalog entry")
 }
 
 func TestRepoint_ReportsAnOverwrittenCommit(t *testing.T) {

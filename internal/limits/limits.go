@@ -1,6 +1,6 @@
 // Package limits bounds input that compactor does not control: table contents, its own records, replies of
-// servers and local files. The limits are far above real use. The reference lists them in
-// docs/reference/limits.md.
+// servers and local files. The limits are far above real use. Those that large tables and
+// users' own input can reach are in docs/reference/limits.md.
 //
 // Input past a limit is not corrupt, because an engine with more memory may read it. It must therefore never be
 // repaired, or treated as if it referenced no files.
@@ -16,7 +16,7 @@ var ErrExceeded = errors.New("exceeds the limit")
 
 // Limit is an upper bound on one kind of input.
 type Limit struct {
-	Name   string // as in the reference, for example "local file size"
+	Name   string // as errors show it, for example "local file size"
 	Max    int64
 	Unit   string // in the plural, for example "bytes"
 	Advice string // what the operator can do, if anything

@@ -262,8 +262,8 @@ var commitGuards = []guard{
 	{
 		name:        "the files of a failed round are deleted",
 		file:        "internal/commit/transaction.go",
-		snippet:     "case !isCertain || t.keepsFiles:",
-		replacement: "case !isCertain || t.keepsFiles || t.applied == nil:",
+		snippet:     "if len(unused) == 0 {",
+		replacement: "if len(unused) == 0 || (isCertain && !t.keepsFiles && t.applied == nil) {",
 		test:        "TestSteps_FaultAtEveryCall/compact:",
 	},
 	{
