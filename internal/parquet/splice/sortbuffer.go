@@ -40,6 +40,7 @@ type sortBuffer struct {
 	longValues    []*column.Vector // the vectors whose values can grow much without a dictionary
 	isInPoolOrder []bool           // by vector; set by sortedRows
 	numbers       []int64          // input position of each row
+	isConsecutive bool             // the numbers count up from the first, as they do unless runs are merged; set by sortedRows
 	keys          rowsort.Keys
 
 	decoding *columnScheduler
@@ -239,6 +240,7 @@ func (b *sortBuffer) sortedRows(ctx context.Context) ([]uint32, error) {
 	for _, v := range b.vectors {
 		b.isInPoolOrder = append(b.isInPoolOrder, v.IsInPoolOrder())
 	}
+	b.isConsecutive = isConsecutive(b.numbers)
 	return b.keys.SortedRows(ctx, b.opts.workers())
 }
 
@@ -323,11 +325,7 @@ func (b *sortBuffer) take(ctx context.Context, batch *Batch, rows []uint32, maxB
 			size.Add(n)
 
 			if r.To > len(b.vectors) {
-				numbers := slices.Grow(batch.InputRows[:0], len(rows))
-				for _, row := range rows {
-					numbers = append(numbers, b.numbers[row])
-				}
-				batch.InputRows = numbers
+				batch.InputRows = b.appendNumbers(batch.InputRows[:0], rows)
 			}
 			return nil
 		})
@@ -338,4 +336,29 @@ func (b *sortBuffer) take(ctx context.Context, batch *Batch, rows []uint32, maxB
 		}
 		rows = b.leadingRows(rows, batch.rowBytes, maxBytes)
 	}
+}
+
+// appendNumbers appends the input positions of rows to numbers.
+func (b *sortBuffer) appendNumbers(numbers []int64, rows []uint32) []int64 {
+	numbers = slices.Grow(numbers, len(rows))
+	if b.isConsecutive { // That saves a cache miss for each row.
+		for _, row := range rows {
+			numbers = append(numbers, b.numbers[0]+int64(row))
+		}
+		return numbers
+	}
+
+	for _, row := range rows {
+		numbers = append(numbers, b.numbers[row])
+	}
+	return numbers
+}
+
+func isConsecutive(numbers []int64) bool {
+	for i, n := range numbers {
+		if n != numbers[0]+int64(i) {
+			return false
+		}
+	}
+	return true
 }
