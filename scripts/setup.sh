@@ -118,8 +118,8 @@ install_cached() {
 	mv "$temporary" "$cache/$name"
 }
 
-# go_tool PACKAGE DIR builds a Go command into DIR.
-go_tool() { env -u GOFLAGS GOBIN="$2" CGO_ENABLED=0 go install "$1"; }
+# go_tool PACKAGE DIR builds a Go command into DIR. It compiles like the Makefile, to share the standard library.
+go_tool() { GOFLAGS=-gcflags=all=-dwarf=false GOGC=400 GOBIN="$2" CGO_ENABLED=0 go install -ldflags "-s -w" "$1"; }
 
 # find_pip DIR sets the array pip to a command that runs pip, and may use DIR to get one. Debian and
 # Ubuntu ship Python without pip and venv, but any user can unpack their package with pip's wheel.
