@@ -77,6 +77,21 @@ func TestEncoder_BeatsTheLibraryOnItsNumbers(t *testing.T) {
 	}
 }
 
+func TestChooseDistance_IsFarUnlessThatCostsSpace(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for name, c := range map[string]struct {
+		next func(i int) uint64
+		want int
+	}{
+		"unordered":   {func(int) uint64 { return random.Uint64N(10_000_000) }, farDistance},
+		"runs":        {func(i int) uint64 { return uint64(i / 4) }, numberBytes},
+		"large steps": {func(i int) uint64 { return uint64(i) * 10_000 }, numberBytes},
+	} {
+		distance, _ := chooseDistance(pagetest.Numbers(16_000, c.next))
+		assert.Equal(t, c.want, distance, name)
+	}
+}
+
 func TestEncoder_RandomPages(t *testing.T) {
 	var e Encoder
 	for seed := range uint64(400) {
