@@ -131,9 +131,8 @@ func TestNaNCounts_SurviveBatches(t *testing.T) {
 	e.addNaNFile(nanFile{from: 1, rows: 2}) // no NaNs
 	e.addNaNFile(nanFile{rows: 20, omitted: []int{2}})
 	e.addNaNFile(nanFile{rows: 20, omitted: []int{2, 3, 5, 8}})
-	o := planner.Options{MinInputFiles: 2, BatchFiles: 2}
-	whole := e.plan(o)
-	batches := tableplan.NewBatches(o, t.TempDir())
+	whole := e.plan(planner.Options{MinInputFiles: 2})
+	batches := tableplan.NewBatches(planner.Options{MinInputFiles: 2, BatchFiles: 2}, t.TempDir())
 	defer func() { require.NoError(t, batches.Close()) }()
 
 	for range 2 {
