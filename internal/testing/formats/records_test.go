@@ -118,7 +118,8 @@ func TestHint_KeepsTheStartOfAWait(t *testing.T) {
 func TestHint_KeepsTheOrderOfTables(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ release, first, second string }{
-		{"0.6.0", "a", "b"}, {"0.6.0", "b", "a"}, {"0.7.0", "a", "b"}, {"0.7.0", "b", "a"}, {"0.8.0", "a", "b"}, {"0.8.0", "b", "a"},
+		{"0.6.0", "a", "b"}, {"0.6.0", "b", "a"}, {"0.7.0", "a", "b"}, {"0.7.0", "b", "a"},
+		{"0.8.0", "a", "b"}, {"0.8.0", "b", "a"}, {"0.9.0", "a", "b"}, {"0.9.0", "b", "a"},
 	} {
 		f := steptest.New(t, steptest.Options{})
 		first, second := f.Sibling(tc.first), f.Sibling(tc.second)
