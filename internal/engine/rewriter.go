@@ -75,8 +75,7 @@ type Rewriter struct {
 
 	// The groups of one call share the remaining fields, which are set only in that call's copy of the Rewriter.
 
-	// settings caches the output schema and the writer options of the table.
-	settings *tableSettings
+	cache *groupCache
 	// permutations records how sorting moves rows, for rebases. It is nil if the caller calls RewritePart directly.
 	permutations *permutationFile
 	// unfinished counts the groups that wait or still need a CPU. As it falls, the running groups get more memory and
@@ -144,7 +143,7 @@ func (r *Rewriter) rewrite(ctx context.Context, tbl *table.Table, files *tableio
 	}
 
 	worker := *r
-	worker.settings = &tableSettings{}
+	worker.cache = &groupCache{}
 	worker.unfinished = &atomic.Int64{}
 	worker.unfinished.Store(int64(total))
 
