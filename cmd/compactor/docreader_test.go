@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/apache/iceberg-go/table"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -98,6 +99,21 @@ func (d *docFixture) followGuides(t *testing.T) {
 			r.follow(slices.DeleteFunc(slices.Clone(blocks), func(b docBlock) bool { return b.section == "2. Configure" }))
 		})
 		r.runSchedulers()
+	})
+
+	t.Run("reader with a file in the home directory and libpq's variables", func(t *testing.T) {
+		r := newDocReader(t, d)
+		require.NoError(t, os.MkdirAll(r.root+"/home/.config/compactor", 0o700))
+		writeTextFile(t, r.root+"/home/.config/compactor/compactor.yml", fmt.Sprintf(
+			"catalog: {uri: %q, warehouse: %q}\nstorage: {s3: {endpoint: %q, region: %q}}\n", d.catalog.URL, d.lake.Warehouse, d.s3.URL, d.lake.Region))
+		db, err := pgx.ParseConfig(d.server.DSN("claims"))
+		require.NoError(t, err)
+		r.env = append(r.env, "AWS_ACCESS_KEY_ID="+d.lake.AccessKey, "AWS_SECRET_ACCESS_KEY="+d.lake.SecretKey, "AWS_EC2_METADATA_DISABLED=true",
+			"PGHOST="+db.Host, fmt.Sprint("PGPORT=", db.Port), "PGUSER="+db.User, "PGPASSWORD="+db.Password, "PGDATABASE="+db.Database)
+
+		r.follow(slices.DeleteFunc(docBlocks(t, schedulePage), func(b docBlock) bool { return !strings.HasPrefix(b.body, "sudo ") }))
+		r.requireCompacts(r.runCron)
+		require.Contains(t, r.installed("/syslog"), "Claim: advisory mode")
 	})
 
 	t.Run("reader with ColdFront", func(t *testing.T) {
