@@ -8,7 +8,7 @@
   <packaging>pom</packaging>
   <properties>
     <!-- Iceberg's sink does not start on Kafka 4.4, which lacks org.apache.kafka.common.utils.AppInfoParser. -->
-    <kafka.version>4.3.2</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <iceberg.version>1.12.0</iceberg.version>
   </properties>
   <dependencies>
