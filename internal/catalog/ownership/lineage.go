@@ -44,7 +44,7 @@ func VersionKey(location string) uint64 {
 
 // metadataLineage classifies the metadata files that are in storage but not in a table's metadata log. Such a file may
 // be an old version, a failed commit, or a commit through another catalog entry, whose files must not be deleted.
-// docs/adr/0013-shared-tables-are-detected-before-deleting.md explains the rules.
+// docs/adr/0013-shared-tables-are-detected-before-deleting.md has the reasons.
 //
 // For example, the catalog points to version 12, and each metadata log holds two versions. Storage has these files:
 //

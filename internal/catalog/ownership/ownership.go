@@ -12,7 +12,7 @@
 // nor in its metadata log. A guest is another table that stores files in a directory of this table. A host is another
 // table in whose directory this table has files.
 //
-// [Checker.Check] examines storage, and [Checker.Search] the catalog. The rules are in
+// [Checker.Check] examines storage, and [Checker.Search] the catalog. The reasons are in
 // docs/adr/0013-shared-tables-are-detected-before-deleting.md.
 package ownership
 

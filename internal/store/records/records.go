@@ -1,5 +1,5 @@
 // Package records stores the small files in which compactor notes its own intent, under _compactor/ in a
-// table's location. Other tools ignore that directory because it is hidden.
+// table's location. Most other tools ignore that directory because it is hidden.
 //
 // Anyone who can write to the table can forge a record, and some catalogs let nobody write one. A record may
 // therefore say where to look or when, but never that a file is dead, and every step must work without it.
