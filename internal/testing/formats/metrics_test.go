@@ -13,10 +13,11 @@ import (
 	"compactor/internal/result"
 )
 
-// metrics.prom has the metrics that outlast a command. Commands that fail before they reach a table must keep them all.
+// Each metrics.prom has the metrics of its release that are new and outlast a command.
+// Commands that fail before they reach a table must keep them all.
 func TestMetrics_KeepTheirState(t *testing.T) {
 	t.Parallel()
-	stored := readFixture(t, "0.6.0/metrics.prom", nil)
+	stored := readFixture(t, "0.6.0/metrics.prom", nil) + readFixture(t, "0.9.0/metrics.prom", nil)
 	target := metrics.Target{Textfile: filepath.Join(t.TempDir(), "compactor.prom")}
 	require.NoError(t, os.WriteFile(target.Textfile, []byte(stored), 0o600))
 	publish := func(gone metrics.Gone) string {
@@ -36,5 +37,5 @@ func TestMetrics_KeepTheirState(t *testing.T) {
 	}
 
 	// The series are still managed, and not merely copied: they end with their table.
-	require.NotContains(t, publish(func(string) bool { return true }), "ns.broken")
+	require.NotContains(t, publish(func(string) bool { return true }), `table="ns.`)
 }
