@@ -172,7 +172,8 @@ func writeProblems(line lineFunc, s result.Step) {
 		line("postponed", "%s", s.Wait)
 	}
 	for _, note := range s.Notes {
-		line("note", "%s", note)
+		// The cause of overdue rows is often the failure that the line above has stated.
+		line("note", "%s", strings.TrimSuffix(note, ": "+s.Reason))
 	}
 	for _, path := range s.KeptFiles {
 		line("kept", "%s", path)

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,6 +56,18 @@ Total: 1,200 files compacted; took 0s
 	}
 	for line := range strings.SplitSeq(render(layout.Options{Width: 30}), "\n") {
 		assert.LessOrEqual(t, len(line), 30, line)
+	}
+}
+
+func TestReport_StatesTheCauseOfOverdueRowsOnce(t *testing.T) {
+	for _, failure := range []string{"all rows are old; check the writer", "access denied"} {
+		step := result.Step{Step: result.StepTTL, Status: outcome.Failed, Overdue: []result.Overdue{{Policy: "ttl", Files: 2, Cause: "all rows are old", Fix: "check the writer"}}}
+		require.Error(t, Explain(&step, "", errors.New(failure)))
+
+		text := FormatRun(result.Run{Tables: []result.Table{{Table: "db.events", ExitCode: 1, Steps: []result.Step{step}}}}, layout.Options{})
+		assert.Contains(t, text, "failed: "+failure)
+		assert.Contains(t, text, "ttl is not met in 2 data files")
+		assert.Equal(t, 1, strings.Count(text, "all rows are old; check the writer"), text)
 	}
 }
 
