@@ -93,7 +93,6 @@ test-race: ## Run the short tests of the most concurrent packages with the race 
 
 test-integration: ## Test all packages, with the slow tests and those that need more software
 	@scripts/setup.sh integration
-	@scripts/setup.sh spark
 	@scripts/setup.sh model
 	NEXT_TIER=test-long scripts/test.sh -tags interop $(all_packages)
 

@@ -92,7 +92,6 @@ func TestBakery_ClaimLost(t *testing.T) {
 			"claim deleted by an operator": "bakery.release_force(ticket)",
 		} {
 			t.Run(name, func(t *testing.T) {
-				t.Parallel()
 				f := m.newFixture(t)
 				p := f.pauseInRewrite(false)
 				f.awaitClaims(1, true)

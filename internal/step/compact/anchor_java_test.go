@@ -12,6 +12,7 @@ import (
 	"compactor/internal/testing/oracle"
 	"compactor/internal/testing/steptest"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 	"compactor/pkg/rewrite"
 )
@@ -91,7 +92,7 @@ func TestAnchor_ProtectsRewriteByJava(t *testing.T) {
 			r.compact()
 		},
 	} {
-		for _, version := range []int{2, 3} {
+		for _, version := range testenv.Sample(t, 2, []int{2, 3}) {
 			t.Run(fmt.Sprint(name, " in version ", version), func(t *testing.T) {
 				r := newJavaRace(t, java, version, 20)
 				r.java.StartRewrite()

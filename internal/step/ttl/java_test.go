@@ -15,6 +15,7 @@ import (
 	"compactor/internal/step/ttl"
 	"compactor/internal/testing/oracle"
 	"compactor/internal/testing/steptest"
+	"compactor/internal/testing/testenv"
 	"compactor/pkg/maintenance"
 )
 
@@ -23,7 +24,7 @@ var boundary = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func TestTTL_RemovesWhatJavaDeletes(t *testing.T) {
 	java := oracle.Start(t)
-	seed := int64(0)
+	var cases []javaCase
 	for _, timeType := range []string{"date", "timestamp", "timestamptz", "timestamp_ns", "timestamptz_ns"} {
 		transforms := []string{"identity", "day", "month", "year", "hour"}
 		if timeType == "date" {
@@ -31,13 +32,15 @@ func TestTTL_RemovesWhatJavaDeletes(t *testing.T) {
 		}
 		for _, transform := range transforms {
 			for _, isExact := range []bool{true, false} {
-				seed++
-				t.Run(fmt.Sprintf("%s/%s/seed=%d", timeType, transform, seed), func(t *testing.T) {
-					others := slices.DeleteFunc(slices.Clone(transforms), func(other string) bool { return other == transform })
-					javaCase{seed, timeType, transform, others, isExact}.compare(t, java)
-				})
+				others := slices.DeleteFunc(slices.Clone(transforms), func(other string) bool { return other == transform })
+				cases = append(cases, javaCase{int64(len(cases) + 1), timeType, transform, others, isExact})
 			}
 		}
+	}
+
+	// An odd stride covers both values of isExact.
+	for _, c := range testenv.Sample(t, 3, cases) {
+		t.Run(fmt.Sprintf("%s/%s/seed=%d", c.timeType, c.transform, c.seed), func(t *testing.T) { c.compare(t, java) })
 	}
 }
 

@@ -78,7 +78,9 @@ func TestPip_InstallsFromGitURL(t *testing.T) {
 	require.NotZero(t, status)
 	require.Contains(t, out, "needs Go in PATH")
 
-	status, out = runCommand(t, []string{backend}, venv+"/bin/pip", install...)
+	// In another directory, Go compiles all of our packages again. That is faster without optimizations.
+	unoptimized := "GOFLAGS=" + os.Getenv("GOFLAGS") + " '-gcflags=compactor/...=-dwarf=false -N -l'"
+	status, out = runCommand(t, []string{backend, unoptimized}, venv+"/bin/pip", install...)
 	require.Zero(t, status, out)
 	requireNotices(t, venv)
 	requireCompacts(t, venv)

@@ -1,4 +1,4 @@
-//go:build interop
+//go:build interop && spark
 
 package interop
 
@@ -68,7 +68,7 @@ func startExecutors(t *testing.T, cores int) string {
 // Three capped workers need at least 30 seconds to read and write 54 MiB, and each run has 10. A writer
 // inserts and deletes rows throughout, and a worker of the first run is killed.
 func TestDistributed_FinishesBacklog(t *testing.T) {
-	testenv.Integration(t)
+	testenv.Long(t)
 	testenv.CompactorBinary(t) // Build before the writer starts.
 	const workers, partitions, partitionBytes = 3, 36, 3 << 19
 	flags := []string{"--max-duration=10s", "--min-input-files=5"}
@@ -98,7 +98,6 @@ func TestDistributed_FinishesBacklog(t *testing.T) {
 	})
 
 	t.Run("Spark", func(t *testing.T) {
-		testenv.Long(t)
 		h := newHarness(t)
 		h.createBacklog(partitions, partitionBytes)
 		remote := startExecutors(t, workers)

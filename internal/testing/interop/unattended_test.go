@@ -49,7 +49,11 @@ func TestUnattended_NinetyDays(t *testing.T) {
 	s.planErasure()
 	s.planThirtyDayTable()
 
-	for s.day = 1; s.day <= 90; s.day++ {
+	lastDay := 40 // By then, each period of the policy has ended at least once, and a deleted row has been erased.
+	if testenv.FullSweeps {
+		lastDay = 90
+	}
+	for s.day = 1; s.day <= lastDay; s.day++ {
 		for _, event := range s.calendar[s.day] {
 			event()
 		}

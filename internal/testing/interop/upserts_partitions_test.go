@@ -18,6 +18,7 @@ import (
 
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store/tableio"
+	"compactor/internal/testing/testenv"
 )
 
 // upsert commits rows and deletes older rows that have the same id in the same partition.
@@ -91,7 +92,7 @@ func TestUpserts_Partitioned(t *testing.T) {
 		`"s":"null","n":2147483647,"day":"9998-12-31","m":"9999999.99"`, `"s":" ","n":0,"day":"1970-01-01","m":"-9999999.99"`,
 	}
 
-	for _, version := range []string{"2", "3"} {
+	for _, version := range testenv.Sample(t, 2, []string{"2", "3"}) {
 		for _, often := range []bool{false, true} {
 			t.Run(fmt.Sprintf("version %s, compacted often %t", version, often), func(t *testing.T) {
 				h := newHarness(t)

@@ -23,6 +23,7 @@ import (
 	"compactor/internal/iceberg/manifest"
 	"compactor/internal/store/tableio"
 	"compactor/internal/testing/tabletest"
+	"compactor/internal/testing/testenv"
 )
 
 // checkpoint upserts rows in a single commit, as Flink does. Equality deletes remove their keys from
@@ -79,7 +80,7 @@ func deleteFirstRow(h *harness, tbl *icebergtable.Table, data iceberg.DataFile) 
 
 // A stream of Flink-style upserts never makes compaction fail, and every key keeps its latest row.
 func TestCompact_ConcurrentUpserts(t *testing.T) {
-	for _, version := range []string{"2", "3"} {
+	for _, version := range testenv.Sample(t, 2, []string{"2", "3"}) {
 		t.Run("version "+version, func(t *testing.T) {
 			h := newHarness(t)
 			h.duck("t", fmt.Sprintf("CREATE TABLE {t} (id BIGINT, s VARCHAR) WITH ('format-version'='%s', 'write.data.path'='%s')", version, h.dataPath("t")),

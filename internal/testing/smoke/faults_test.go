@@ -17,7 +17,7 @@ import (
 // On a busy machine a request can stall. compactor then yields the claim, and commits in a later turn.
 func TestSmoke_ToleratesStalledRequest(t *testing.T) {
 	testenv.Integration(t)
-	for _, mode := range []string{"bakery", "file"} {
+	for _, mode := range testenv.Sample(t, 2, []string{"bakery", "file"}) {
 		t.Run(mode, func(t *testing.T) {
 			s := localSettings(t)
 			if mode == "file" {

@@ -51,6 +51,7 @@ func startMinIO() (*Lake, error) {
 		"MINIO_ROOT_USER=" + lake.AccessKey, "MINIO_ROOT_PASSWORD=" + lake.SecretKey, "HOME=" + server.dir,
 		"MINIO_KMS_SECRET_KEY=test:" + base64.StdEncoding.EncodeToString(make([]byte, 32)), // Enables SSE-S3.
 		"MINIO_UPDATE=off", "MINIO_BROWSER=off",
+		"GOGC=400",                    // Trade memory for CPU time.
 		"MINIO_CI_CD=on",              // Preallocate fewer buffers.
 		"MINIO_SCANNER_SPEED=slowest", // Do not keep scanning the objects of finished tests.
 		"MINIO_API_ODIRECT=off",       // Use the page cache.
