@@ -8,7 +8,6 @@
   <packaging>pom</packaging>
   <properties>
     <!-- Iceberg's sink does not start on Kafka 4.4, which lacks org.apache.kafka.common.utils.AppInfoParser. -->
-    <!-- The sink of Iceberg 1.12 does not start on Kafka 4.4, which lacks a class that it uses. -->
     <kafka.version>4.3.2</kafka.version>
     <iceberg.version>1.12.0</iceberg.version>
   </properties>
